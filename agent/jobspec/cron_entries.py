@@ -13,6 +13,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.files import params
 from agent.jobspec.files.params import Value
 from agent.jobspec.jobspec import CronEntry, JobSpec
+from agent.jobspec.timing.cron_sets import EXCEPT
 from agent.jobspec.timing.schedules import schedule_of
 
 NOT_REPEATED: Final = "each entry of its `cron` has its own params"
@@ -48,6 +49,14 @@ def entry_at(job: JobSpec, at: datetime) -> CronEntry | None:
     schedule = job.schedule
     due = [one for one in schedule.entries or () if schedule_of(one.cron, schedule.location, "").is_tick(at)]
     return due[0] if due and all(values_of(job, one) == values_of(job, due[0]) for one in due) else None
+
+
+def entries_within(job: JobSpec, first: datetime, last: datetime) -> list[CronEntry]:
+    """Return the entries that are due from one time to another."""
+    schedule = job.schedule
+    days_off = "".join(schedule.interval.partition(EXCEPT)[1:])
+    ticks = {one: schedule_of(one.cron + days_off, schedule.location, "") for one in schedule.entries or ()}
+    return [entry for entry, own in ticks.items() if own.count(first, last)]
 
 
 def params_at(job: JobSpec, times: Iterable[datetime]) -> list[dict[str, Value]]:

@@ -160,6 +160,16 @@ async def test_a_missed_time_is_a_problem_whose_advice_has_the_entrys_params(sch
 
 
 @story
+async def test_the_advice_for_several_missed_times_has_each_entry_once(schools):
+    await schools.deploy(cron=[SOUTH | {"cron": "0,30 13 * * *"}, NORTH, "0 15 * * *"])
+    for host in schools.cluster.workers:
+        schools.cluster.kill(host, 180 * MINUTE, power=False)
+    await schools.until(NOON + 4)
+    (advice,) = (await schools.problem())["advice"]
+    assert [advice.count(f"--param school={school}`") for school in ("south", "north")] == [1, 1]
+
+
+@story
 async def test_a_tick_without_an_entry_gets_no_run_with_default_params(schools):
     await schools.deploy()
     spec = schools.cluster.table.rows.jobs[PROJECT]["load"].spec

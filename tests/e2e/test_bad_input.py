@@ -119,7 +119,7 @@ def test_an_agent_that_others_can_reach_does_nothing_without_a_token_p8(start_ag
     with pytest.raises(Refused, match="--bootstrap-token") as refused:
         agent.client().get("/api/v1/runs")
     assert (refused.value.status, refused.value.code) == (401, "token_wanted")
-    assert "teams.md" in agent.log.read_text()  # its tasks could read its keys
+    assert "separate-tasks-from-the-agent" in agent.log.read_text()  # its tasks could read its keys
 
 
 def test_two_agents_cannot_share_a_directory(agent: AgentProcess) -> None:

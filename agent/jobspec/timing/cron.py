@@ -141,7 +141,7 @@ def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) ->
     rules = tuple(_rule(part, zone, start) for part in parts)
     if any(part.lower() == _ONCE for part in parts):
         raise ValueError(f'cron "{_ONCE}" cannot be combined with other expressions or `except`')
-    rule = rules[0] if len(rules) == 1 else UnionRule(rules)
+    rule = rules[0] if len(rules) == 1 else UnionRule(rules, zone)
     return Schedule(text, zone.key, ExceptRule(rule, days, zone) if days else rule)
 
 

@@ -19,6 +19,7 @@ EXCEPT_MAX = 1000  # days (P12)
 PARTS_MAX = 20  # intervals (P12)
 _RESOLUTION = timedelta(microseconds=1)
 _ONE_DAY = timedelta(days=1)
+_CHANGE_REACH = timedelta(hours=3)  # a clock change moves no tick by more, unless it skips a whole day
 
 
 class NoTick(ValueError):
@@ -37,9 +38,10 @@ class Rule(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class UnionRule:
-    """The ticks of several rules."""
+    """The ticks of several rules, each of which has cron fields on the clock of `zone`, or a fixed period."""
 
     rules: tuple[Rule, ...]
+    zone: ZoneInfo
 
     def next(self, after: datetime) -> datetime:
         return min(rule.next(after) for rule in self.rules)
@@ -48,11 +50,35 @@ class UnionRule:
         return max(rule.prev(before) for rule in self.rules)
 
     def count(self, first: datetime, last: datetime) -> int:
+        """Count day by day. Days without a clock change have the same ticks if each rule's first tick is the same."""
         found = 0
-        at = first - _RESOLUTION
-        while (at := self.next(at)) <= last:
-            found += 1
+        by_first_ticks: dict[tuple[timedelta, ...], int] = {}
+        start = first
+        while start <= last:
+            midnight = _start_of(start.astimezone(self.zone).date() + _ONE_DAY, self.zone)
+            end = midnight if midnight > start else start + _CHANGE_REACH  # a clock can be set back over midnight
+            if end <= last and self._is_plain_day(start, end):
+                key = tuple(min(rule.next(start - _RESOLUTION), end) - start for rule in self.rules)
+                if key not in by_first_ticks:
+                    by_first_ticks[key] = self._visited(start, end)
+                found += by_first_ticks[key]
+            else:
+                found += self._visited(start, min(end, last + _RESOLUTION))
+            start = end
         return found
+
+    def _is_plain_day(self, start: datetime, end: datetime) -> bool:
+        before, after = (at.astimezone(self.zone).utcoffset() for at in (start - _CHANGE_REACH, end + _CHANGE_REACH))
+        return end - start == _ONE_DAY and before == after
+
+    def _visited(self, start: datetime, end: datetime) -> int:
+        """Count the ticks from one time up to another by visiting each."""
+        ticks = set()
+        for rule in self.rules:
+            at = start - _RESOLUTION
+            while (at := rule.next(at)) < end:
+                ticks.add(at)
+        return len(ticks)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +113,12 @@ class ExceptRule:
         return at.astimezone(self.zone).date()
 
     def _start(self, day: date) -> datetime:
-        """Return the first instant of a day. Where 00:00 does not exist, the day begins after the gap."""
-        return datetime.combine(day, time(), self.zone).astimezone(UTC)
+        return _start_of(day, self.zone)
+
+
+def _start_of(day: date, zone: ZoneInfo) -> datetime:
+    """Return the first instant of a day. Where 00:00 does not exist, the day begins after the gap."""
+    return datetime.combine(day, time(), zone).astimezone(UTC)
 
 
 @dataclass(frozen=True, slots=True)

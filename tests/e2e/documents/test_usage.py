@@ -90,7 +90,7 @@ def test_the_examples_for_assistants_run(empty: Shell, tmp_path) -> None:
 
 
 def test_teams_get_their_grants(shell: Shell) -> None:
-    follow(above(document("docs/teams.md"), "Deploy the agents"), shell)
+    follow(chapter(document("docs/teams.md"), "Grants"), shell)
 
 
 def test_a_backfill_is_run_cancelled_and_resumed(empty: Shell) -> None:

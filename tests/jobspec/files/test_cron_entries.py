@@ -43,6 +43,7 @@ def test_each_tick_has_the_params_of_its_entry() -> None:
     assert [tick.hour for tick in ticks] == [3, 18]
     assert cron_entries.params_at(job, [*ticks, MARCH]) == [{"school": "north"}, {}, {}]
     assert cron_entries.entry_at(job, MARCH) is None
+    assert [entry.cron for entry in cron_entries.entries_within(job, MARCH, ticks[0])] == [NORTH["cron"]]
 
 
 def test_entries_need_every_tick_and_take_turns_without_a_start_date() -> None:

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.jobspec.timing.cron import Schedule, parse
+from agent.jobspec.timing.cron_sets import UnionRule
 from tests.framework.effort import examples
 
 ZONES = ("UTC", "America/New_York", "Asia/Jakarta", "America/Sao_Paulo")
@@ -60,3 +61,19 @@ def test_a_thousand_days_are_enough() -> None:
     with pytest.raises(ValueError, match="1000"):
         parse(f"@daily except {days}")
     assert parse(f"@daily except {days[:-11]}").next(BEGIN) > BEGIN
+
+
+@pytest.mark.parametrize("zone", [*ZONES, "Australia/Lord_Howe", "America/Havana"])
+@pytest.mark.parametrize("text", ["30 0-3,23 * * *; 0 */3 * * SUN; 30 3 * * *", "@every 7h; 0 2 * * MON-FRI"])
+def test_counting_by_days_agrees_with_visiting_each_tick(text: str, zone: str) -> None:
+    schedule = parse(text, location=zone)
+    first, last = datetime(2018, 9, 20, 2, 30, tzinfo=UTC), datetime(2019, 4, 20, 3, tzinfo=UTC)
+    assert schedule.count(first, last) == len(ticks(schedule, first, last))
+
+
+def test_decades_of_frequent_intervals_are_counted_without_visiting_each_tick(monkeypatch: pytest.MonkeyPatch) -> None:
+    visited, visit = [], UnionRule._visited
+    monkeypatch.setattr(UnionRule, "_visited", lambda rule, *span: visited.append(span) or visit(rule, *span))
+    first, last = datetime(2000, 1, 1, tzinfo=UTC), datetime(2026, 1, 1, tzinfo=UTC)
+    assert parse("*/2 * * * *; 1-59/2 * * * *").count(first, last) == (last - first) // timedelta(minutes=1) + 1
+    assert len(visited) == 2

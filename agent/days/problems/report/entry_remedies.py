@@ -6,14 +6,18 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from agent.days.problems.survey.wait_nodes import Node
-from agent.jobspec.cron_entries import entry_at, own_values, shown
+from agent.days.problems.tick_ranges import Ticks
+from agent.jobspec.cron_entries import entries_within, own_values, shown
 from agent.lineage.job_keys import applied_job
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.table import Table
 from agent.service.data_days import JobWindows
 from agent.util.suggested_commands import SuggestedCommand, Verb, flags, positional
+from agent.util.text import listed
 from agent.util.timestamps import moment
 
+JOBS_MAX: Final = 5  # in the advice for one problem
+COMMANDS_MAX: Final = 20
 _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
 
 
@@ -29,30 +33,35 @@ def retry_command(table: Table, nodes: Sequence[Node]) -> SuggestedCommand | Non
 
 def entry_advice(table: Table, nodes: Sequence[Node], windows: JobWindows, dismissal: str) -> Iterator[str]:
     """Yield how to make up for some ticks. dismissal: the command that dismisses their problem."""
-    if failed := [node for node in nodes if _has_run(node)]:
-        project, job = failed[0].ticks.key
+    failed = sorted({node.ticks.key for node in nodes if _has_run(node)})
+    for project, job in failed[:JOBS_MAX]:
         yield (
             f"each run of {job} has its own params, so retry each one with `prime run retry RUN`, "
             "adding --latest if you have fixed the job; "
             f"`prime run list --job {job} -p {project}` lists them"
         )
-    if missed := [node for node in nodes if not _has_run(node)]:
-        project, job = missed[0].ticks.key
-        options = _param_options(table, missed, windows)
-        yield f"make up for each missed time with `prime job run {job} -p {project}{options}`, then `{dismissal}`"
+    missed = [node.ticks for node in nodes if not _has_run(node)]
+    commands = dict.fromkeys(
+        f"`prime job run {ticks.key[1]} -p {ticks.project}{options}`"
+        for ticks in missed
+        for options in _param_options(table, ticks, windows)
+    )
+    if commands:
+        yield f"make up for these times with {listed(commands, COMMANDS_MAX)}, then `{dismissal}`"
 
 
 def _has_run(node: Node) -> bool:
-    return bool(node.run_id) and node.ticks.state not in _NO_RUN
+    """Return whether ticks have a run that can be retried. One whose record has expired cannot."""
+    is_gone = node.ending is not None and not node.ending.has_cause
+    return bool(node.run_id) and node.ticks.state not in _NO_RUN and not is_gone
 
 
-def _param_options(table: Table, missed: Sequence[Node], windows: JobWindows) -> str:
-    """Return the params of a single missed tick, unless the job was edited since. Otherwise return a placeholder."""
-    ticks = missed[0].ticks
+def _param_options(table: Table, ticks: Ticks, windows: JobWindows) -> list[str]:
+    """Return the params of each entry that has one of some ticks. If the job was edited since, return a placeholder."""
     row = applied_job(table, ticks.key)
     known = windows.known.get(ticks.path)
-    if len(missed) == ticks.count == 1 and row and known and row.updated_at_ms < ticks.first_ms:
-        job = known.bundle.job
-        if entry := entry_at(job, moment(ticks.first_ms)):
-            return "".join(f" --param {shown({name: value})}" for name, value in own_values(job, entry).items())
-    return " --param NAME=VALUE"
+    if row is None or known is None or row.updated_at_ms >= ticks.first_ms:
+        return [" --param NAME=VALUE"]
+    job = known.bundle.job
+    values = (own_values(job, entry) for entry in entries_within(job, moment(ticks.first_ms), moment(ticks.last_ms)))
+    return ["".join(f" --param {shown({name: value})}" for name, value in own.items()) for own in values]
