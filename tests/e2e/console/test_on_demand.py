@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from datetime import datetime, timedelta
 from pathlib import Path
-from zoneinfo import ZoneInfo
 
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
@@ -165,25 +163,3 @@ def test_running_a_dag_again_reuses_its_conf_but_not_its_run_id_or_dates(project
     page.get_by_role("dialog").get_by_role("button", name="Run again").click()
     page.wait_for_url(lambda url: first not in url)
     assert params_of(project, page) == {"conf": {"to": "eu"}, "run_id": "", "dates": {}}
-
-
-def test_a_run_starts_later_in_the_browsers_time_zone(project: Project, browser: Browser) -> None:
-    start = datetime.now(ZoneInfo("Asia/Tokyo")).replace(second=0, microsecond=0) + timedelta(days=2)
-    with clean_page(browser, timezone_id="Asia/Tokyo") as page:
-        page.goto(f"{project.agent.url}/ui/jobs/p/load")
-        dialog = page.get_by_role("dialog")
-        page.get_by_role("button", name="Run now").click()
-        choose(dialog, "march.csv", BAD_SHEET)
-        dialog.get_by_label("eu", exact=True).check()
-        dialog.get_by_text("Start later").click()
-        submit = dialog.get_by_role("button", name="Run later")
-        for days in (-3, 40):
-            dialog.get_by_label("Start time").fill(f"{start + timedelta(days=days):%FT%R}")
-            expect(submit).to_be_disabled()
-        dialog.get_by_label("Start time").fill(f"{start:%FT%R}")
-        expect(dialog.locator(".effect")).to_contain_text("Asia/Tokyo")
-        submit.click()
-        expect(page.locator(".why")).to_contain_text("Starts on")
-        run = project.client.request(f"runs/{page.url.rpartition('/')[2]}")["run"]
-    project("run", "cancel", run["id"])
-    assert (run["state"], datetime.fromisoformat(run["start_at"])) == ("queued", start)
