@@ -326,8 +326,13 @@ async def test_a_start_can_be_barred_in_a_restricted_namespace(under_test: RealC
         await executor.close()
 
 
-def test_agents_are_admitted_in_a_restricted_namespace(restricted: str) -> None:
+def test_non_root_agents_are_admitted_in_a_restricted_namespace(restricted: str) -> None:
     agent = yaml.safe_load(RIGHTS.with_name("statefulset.yaml").read_text())["spec"]["template"]
+    (component,) = yaml.safe_load((RIGHTS.parent / "non-root/kustomization.yaml").read_text())["patches"]
+    patch = yaml.safe_load(component["patch"])["spec"]["template"]["spec"]
+    agent["spec"]["securityContext"] |= patch["securityContext"]
+    (container,), (changes,) = agent["spec"]["containers"], patch["containers"]
+    container["securityContext"]["capabilities"] |= changes["securityContext"]["capabilities"]
     agent["spec"]["serviceAccountName"] = "default"
     agent["spec"]["volumes"].append({"name": "data", "emptyDir": {}})
     pod = {"metadata": {"name": "agent"}, "spec": agent["spec"]}
