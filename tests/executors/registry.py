@@ -67,6 +67,8 @@ def serving(saved: bytes) -> Iterator[Registry]:
     registry = Registry(saved)
 
     class Handler(BaseHTTPRequestHandler):
+        timeout = 10  # for a connection without a request
+
         def do_GET(self) -> None:
             status, kind, body = registry.respond(self.path)
             if (
@@ -89,6 +91,7 @@ def serving(saved: bytes) -> Iterator[Registry]:
             """Nothing is logged."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    server.daemon_threads = False  # so that closing waits for the requests' threads
     registry.address = f"127.0.0.1:{server.server_port}"
     thread = threading.Thread(target=server.serve_forever)
     thread.start()
