@@ -28,6 +28,7 @@ ALIAS: Final = "AssetAlias:"  # before the name of an alias in a condition; the 
 PARTITION_KEY: Final = "partition_key"  # a param of partitioned DAGs, and of receivers
 EXTRA: Final = "extra"  # the param of a receiver with the `extra` of its event
 FROM_REST_API: Final = {"from_rest_api": True}  # Airflow adds it to an `extra` that a request has sent
+STATUS: Final = "status:"  # before a job's name, in the name of its captured status on the `imports` shelf
 IMPORTED_RESULTS_MAX: Final = 500  # in one request of `prime run import --capture` (P12)
 TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook

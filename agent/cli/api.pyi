@@ -2265,6 +2265,7 @@ class RunImportBody(TypedDict):
     paused: bool
     running: NotRequired[bool]
     results: NotRequired[Sequence[ImportedResult]]
+    unscheduled: NotRequired[Sequence[UnscheduledSuccess]]
     complete: NotRequired[bool]
 
 class RunPlanAnswer(TypedDict, closed=True):
@@ -2782,6 +2783,16 @@ class UndeliveredAlertView(TypedDict, closed=True):
     is_abandoned: bool
     events: list[str]
     command: str
+
+class UnscheduledSuccess(TypedDict):
+    run_id: str
+    run_type: str
+    logical_date: str
+    run_after: str
+    data_interval_start: NotRequired[str | None]
+    data_interval_end: NotRequired[str | None]
+    start_date: NotRequired[str | None]
+    end_date: NotRequired[str | None]
 
 class UnsentView(TypedDict, closed=True):
     event: str

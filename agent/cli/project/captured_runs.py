@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 
 from agent.cli import api
 from agent.cli.common import REFUSED, USAGE, count, fail
@@ -116,6 +117,7 @@ class _RunImport:
             "paused": dag.paused,
             "running": bool(dag.unfinished) and not _is_continuous(self._applied[job]),  # which is never idle
             "results": results,
+            "unscheduled": msgspec.to_builtins(dag.unscheduled),
             "complete": complete,
         }
         answer = self._client.post(("projects", self._project, "jobs", job, "imported-runs"), body, read_s=APPLY_S)

@@ -11,6 +11,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from agent.errors import Refusal
+from agent.project.airflow.capture.successes import UnscheduledSuccess
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -22,14 +23,15 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
-from agent.service.schedules.captured_status import CapturedStatus, before_takeover, row_name, status_of, status_row
+from agent.service.schedules.captured_status import CapturedStatus, before_takeover, status_of, status_row
 from agent.service.submit.runs import Runs
 from agent.store.history.history import RunFilter
 from agent.util.timestamps import milliseconds
-from prime._dag_contract import IMPORTED_RESULTS_MAX
+from prime._dag_contract import IMPORTED_RESULTS_MAX, STATUS
 
 AT_ONCE: Final = 25  # proposals that share a write to the log
 PAGE: Final = 500  # runs of the history
+UNSCHEDULED_MAX: Final = 100  # successes of one DAG (P12)
 
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
@@ -52,6 +54,7 @@ class RunImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """What a capture shows about a DAG. Send its results oldest first, in as many requests as they need.
 
     - `running`: Airflow has yet to finish some of its runs.
+    - `unscheduled`: its last manual and asset-triggered successes, newest first. Every request replaces them.
     - `complete`: all its results and assets have been sent. Until then, the job cannot be taken over.
     """
 
@@ -59,6 +62,7 @@ class RunImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     paused: bool
     running: bool = False
     results: Annotated[list[ImportedResult], msgspec.Meta(max_length=IMPORTED_RESULTS_MAX)] = []
+    unscheduled: Annotated[tuple[UnscheduledSuccess, ...], msgspec.Meta(max_length=UNSCHEDULED_MAX)] = ()
     complete: bool = False
 
 
@@ -105,13 +109,12 @@ class RunImports:
             running=sent.running,
             complete=complete,
             was_active=not sent.paused or (old is not None and old.was_active),
+            unscheduled=sent.unscheduled,
         )
         if status == old:
             return
         row = status_row(context.replica.table, project, name)
-        change = RowChange(
-            Shelf.IMPORTS, row_name(name), 0 if row is None else row.version, msgspec.json.encode(status)
-        )
+        change = RowChange(Shelf.IMPORTS, STATUS + name, 0 if row is None else row.version, msgspec.json.encode(status))
         namespace = self._catalog.job(project, name).namespace
         what = f"import the status of {project}/{name} from Airflow"
         by = caller.by(context.agent)

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from agent.errors import Refusal
+from agent.project.airflow.capture.successes import UnscheduledSuccess
 from agent.runtable.handlers.states import rows_of
 from agent.runtable.rows.audit import BY_APPLY
 from agent.runtable.rows.schedule_rows import Off
@@ -16,6 +17,7 @@ from agent.runtable.rows.state_rows import Shelf, StoredState
 from agent.runtable.table import Table
 from agent.runtable.ticks.schedules import is_elsewhere, key_of, switch_of
 from agent.util.text import listed
+from prime._dag_contract import STATUS
 
 NAMED_MAX: Final = 10  # jobs that a refusal names for each reason
 
@@ -27,6 +29,7 @@ class CapturedStatus(msgspec.Struct, frozen=True, kw_only=True):
         running: it had runs that Airflow has yet to finish.
         complete: the import of this capture has ended.
         was_active: this or an earlier capture showed it unpaused, so it was paused for the move.
+        unscheduled: the successes that only tasks see, because they belong to no tick (P13).
     """
 
     captured_at: datetime
@@ -34,6 +37,7 @@ class CapturedStatus(msgspec.Struct, frozen=True, kw_only=True):
     running: bool
     complete: bool
     was_active: bool
+    unscheduled: tuple[UnscheduledSuccess, ...] = ()
 
     @property
     def obstacle(self) -> str:
@@ -45,15 +49,10 @@ class CapturedStatus(msgspec.Struct, frozen=True, kw_only=True):
         return "" if self.complete else "only partly imported"
 
 
-def row_name(job: str) -> str:
-    """Return the name of a job's status on its namespace's `imports` shelf."""
-    return f"status:{job}"
-
-
 def status_row(table: Table, project: str, name: str) -> StoredState | None:
     """Return the row with the status of an applied job, or None if no capture was imported for it."""
     job = table.rows.jobs.get(project, {}).get(name)
-    return None if job is None else rows_of(table, project, job.namespace, name, Shelf.IMPORTS).get(row_name(name))
+    return None if job is None else rows_of(table, project, job.namespace, name, Shelf.IMPORTS).get(STATUS + name)
 
 
 def status_of(table: Table, project: str, name: str) -> CapturedStatus | None:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from agent.runtable.ticks.tick_record import state_of
+from agent.service.schedules.captured_status import status_of, status_row
 from agent.util.timestamps import milliseconds
 from tests.api.dags import dag_files
 from tests.api.harness import Prime, in_loop, prime
@@ -42,7 +43,7 @@ async def apply(agent: Prime, *dag_ids: str, more: tuple[dict[str, Any], ...] = 
     agent.start("schedules", "replays")
 
 
-async def load(agent: Prime, job: str, *results: dict[str, str], at: str = EARLIER, **status: bool) -> int:
+async def load(agent: Prime, job: str, *results: dict[str, str], at: str = EARLIER, **status: object) -> int:
     body = {"captured_at": at, "results": results, "paused": True, "complete": True, **status}
     return (await agent.ok("POST", f"{PROJECT}/jobs/{job}/imported-runs", body))["imported"]
 
@@ -109,6 +110,24 @@ async def test_every_result_arrives_once_with_its_times_and_never_undoes_a_repai
         await agent.ok("POST", "/api/v1/repairs", named)
         await succeeded(agent, "orders", 2)
         assert await load(agent, "orders", *results, at=LATER) == 0
+        assert await open_ticks(agent) == []
+
+
+@in_loop
+async def test_p13_a_manual_success_is_stored_once_and_completes_no_tick(tmp_path: Path) -> None:
+    manual = {"run_id": "by_hand", "run_type": "manual", "logical_date": tick(5), "run_after": tick(5)}
+    async with prime(tmp_path) as agent:
+        table = agent.replica.table
+        await apply(agent, "orders")
+        await load(agent, "orders", result(4), unscheduled=[manual | {"run_id": "cleared_since"}])
+        await load(agent, "orders", result(4), at=LATER, unscheduled=[manual])
+        assert [one.run_id for one in status_of(table, "p", "orders").unscheduled] == ["by_hand"]
+        row = status_row(table, "p", "orders")
+        await load(agent, "orders", at=LATER, unscheduled=[manual])
+        assert status_row(table, "p", "orders") == row
+
+        await enable(agent, "orders")
+        assert await own_ticks(agent, "orders", 5) == [tick(5)]
         assert await open_ticks(agent) == []
 
 

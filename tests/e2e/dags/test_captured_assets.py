@@ -56,7 +56,7 @@ with create_session() as session:  # a run without a record of its events, as Ai
     run.start_date = now
     session.add(run)
 write_file("a", "queued")
-pause("report", "notify", "by_alias", "copy")
+pause("report", "notify", "by_alias", "copy", "daily", "on_demand")
 write("notices", "n1")
 write_file("b", "ignored")
 end = pendulum.datetime(2026, 3, 1, 2, 0, 0, 250_000)
@@ -69,6 +69,50 @@ with create_session() as session:
     for days, name in ((-1, "failed_before"), (1, "failed_after")):
         at = end.add(days=days)
         session.add(DagRun("copy", name, run_type="scheduled", state="failed", data_interval=(at, at), **dated(at)))
+
+def ran(dag_id, kind, text, state="success", **options):
+    at = pendulum.parse(f"2026-03-{text}Z")
+    options = {"data_interval": (at.subtract(minutes=1), at), **dated(at), **options}
+    run = DagRun(dag_id, f"{kind}__{text}", run_type=kind, state=state, **options)
+    run.start_date, run.end_date = at.add(minutes=1), at.add(minutes=2)
+    session.add(run)
+
+with create_session() as session:
+    first, second = pendulum.datetime(2026, 3, 1), pendulum.datetime(2026, 3, 2)
+    due = {} if kind == "dataset" else {"run_after": second}
+    ran("daily", "scheduled", "01T00:00:00", data_interval=(first, second), **due)
+    ran("daily", "manual", "01T21:00:00.25")
+    for minute in range(10, 22):  # more than a capture has, and all after the next scheduled run's logical date
+        ran("daily", "manual", f"02T05:{minute}:00")
+    session.query(DagModel).filter_by(dag_id="daily").one().next_dagrun = second
+    ran("on_demand", f"{kind}_triggered" if kind == "dataset" else "manual", "01T08:00:00.25")
+    ran("on_demand", "manual", "01T07:00:00")  # it was created later, but the logical date decides
+    ran("on_demand", "manual", "01T09:00:00", "failed")
+    if kind == "asset":
+        ran("on_demand", "asset_triggered", "01T10:00:00", logical_date=None, data_interval=None)
+"""
+CURSORS: Final = """\
+from datetime import datetime
+from shared import DAG, CronDataIntervalTimetable, mark, task
+
+DAYS = {"start_date": datetime(2026, 3, 1), "end_date": datetime(2026, 3, 3), "catchup": True}
+
+@task
+def load(**context):
+    names = "data_interval_start", "data_interval_end", "start_date", "end_date"
+    times = [context[f"prev_{name}_success"] for name in names]
+    ti = context["ti"]
+    previous = ti.get_previous_dagrun(state="success")
+    if "prev_execution_date_success" in context:  # Airflow 2 takes it from the previous task instance
+        assert context["prev_execution_date_success"] == previous.execution_date
+    assert ti.xcom_pull(key="absent", include_prior_dates=True) is None
+    mark(ti.dag_id, [previous.run_id, *(at.strftime("%d %H:%M") for at in times), times[2].microsecond])
+
+with DAG("daily", schedule=CronDataIntervalTimetable("0 0 * * *", "UTC"), **DAYS) as DAILY:
+    load()
+
+with DAG("on_demand", schedule=None) as ON_DEMAND:
+    load()
 """
 CONTINUOUS: Final = """\
 from datetime import datetime
@@ -96,7 +140,7 @@ FILES = AssetAlias("files")
 
 with DAG("write_file", schedule=None) as WRITER:
 
-    @task(outlets=[FILES], doc="prev_data_interval_end_success")
+    @task(outlets=[FILES])
     def write(dag_run=None, outlet_events=None):
         outlet_events[FILES].add(Asset(f"s3://files/{dag_run.conf['name']}"), extra={"batch": dag_run.conf["batch"]})
 
@@ -135,6 +179,7 @@ def played(root: Path, version: str, database: str) -> Airflow:
     project = DagProject(root, None, version, ["moved_sets.py"])
     (project.root / "dags/copy_rows.py").write_text(CONTINUOUS)
     (project.root / "dags/aliased.py").write_text(ALIASED)
+    (project.root / "dags/cursors.py").write_text(CURSORS)
     paths = [project.root / "dags", project.root / "include"]
     if database.startswith("postgresql"):
         paths += project.python(DRIVERS).parents[1].glob("lib/*/site-packages")
@@ -169,18 +214,18 @@ def check(file: Path) -> None:
     counts = {name: len(one.events) for name, one in capture.assets.histories.items()}
     assert counts == {"orders": 2, "notices": 1, "AssetAlias:files": 3}
     named = ("notices", "by_hand", "include_prior_dates", "events of s3://files/b until")
-    named += ("prev_*_success",)
     found = [(note.dag, next(word for word in named if word in note.what)) for note in capture.left_behind]
     assert sorted(found) == [
         ("by_alias", "events of s3://files/b until"),
-        ("by_alias", "prev_*_success"),
         ("copy", "include_prior_dates"),
+        ("daily", "include_prior_dates"),
         ("notify", "by_hand"),
         ("notify", "notices"),
-        ("write_file", "prev_*_success"),
+        ("on_demand", "include_prior_dates"),
     ]
     (success,) = capture.dags["copy"].results
     assert (success.state, success.due.microsecond, success.started_at.minute) == ("success", 250_000, 5)
+    assert [one.logical_date.minute for one in capture.dags["daily"].unscheduled] == [*range(21, 11, -1), 0]
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -208,6 +253,22 @@ def test_a_capture_has_the_waiting_events_and_names_what_stays_behind(with_story
     check(with_story.capture())
 
 
+def check_cursors(project: DagProject) -> None:
+    """Check that runs follow Airflow's unscheduled successes, until prime has a later success."""
+    assert [run["state"] for run in project.runs("daily", 3)] == ["success"] * 3  # of which one was imported
+    assert sorted(project.marked("daily")) == [
+        ["manual__01T21:00:00.25", "01 20:59", "01 21:00", "01 21:01", "01 21:02", 250_000],
+        ["manual__02T05:21:00", "02 05:20", "02 05:21", "02 05:22", "02 05:23", 0],
+    ]
+    for at in ("2026-03-02T02:00:00Z", "2026-03-02T03:00:00Z"):
+        run_id = project.start("on_demand", at)
+        assert project.result(run_id)[0] == "success", project.logs(run_id)
+    first, second = project.marked("on_demand")
+    kind = "dataset_triggered" if project.version.startswith("2.") else "manual"
+    assert first == [f"{kind}__01T08:00:00.25", "01 07:59", "01 08:00", "01 08:01", "01 08:02", 250_000]
+    assert second[0] == "manual__2026-03-02T02:00:00+00:00"
+
+
 def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_story: Airflow) -> None:
     project, file = with_story.project, str(with_story.capture())
     settings = json.loads((project.root / "optimus.yaml").read_text())
@@ -216,7 +277,7 @@ def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_s
     with systems.with_agent(project) as agent:
         project.prime("job", "apply")
         project.prime("run", "import", "--capture", file)
-        project.prime("job", "enable", "report", "copy")
+        project.prime("job", "enable", "report", "copy", "daily", "on_demand")
         first, *_later = until(lambda: project.marked("copied"), "the first interval", PATIENCE_S)
         project.prime("job", "disable", "copy", "--reason", "it has run")
         end = datetime(2026, 3, 1, 2, 0, 0, 250_000, UTC).timestamp()
@@ -228,6 +289,7 @@ def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_s
         assert project.result(project.start("write_orders", batch="o3"))[0] == "success"
         project.runs("report", 2)
         assert project.marked("reports") == [["o1", "o2", "r1"], ["o3", "r2"]]
+        check_cursors(project)
         until(lambda: all(run["finished_at"] for run in agent.client().get(path("runs"))["runs"]), "idle", PATIENCE_S)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta, timezone
 from functools import cached_property
 from itertools import islice
@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from prime import _dag_runs as view
 from prime._contract import PARAMS_JSON
-from prime._dag_contract import CALLBACKS, EARLIER_FILE, EXPAND, PARTITION_KEY, SETS, job_name, step_name
+from prime._dag_contract import CALLBACKS, EARLIER_FILE, EXPAND, PARTITION_KEY, SETS, STATUS, job_name, step_name
 from prime._dag_runs import time_of as time_of
 
 from ..reporting import Failure, job_folder, warn
@@ -25,6 +25,8 @@ EVENTS: Final = "asset_events"  # the param
 SEARCHED_MAX: Final = 200  # the newest ended runs that a query without ids or dates sees
 _SPANS: Final = tuple(timedelta(hours=32**power) for power in range(5))  # of searches by time; the last has 120 years
 _SECOND: Final = timedelta(seconds=1)
+_EARLIEST: Final = datetime.min.replace(tzinfo=timezone.utc)
+_LATEST: Final = datetime.max.replace(tzinfo=timezone.utc)
 _ENDED: Final = ("success", "failed")
 _TWIN: Final = "#"  # joins the run_id of a run and its id in prime, if a later run has that run_id too
 
@@ -268,6 +270,35 @@ class Run:
         self.outputs.update({one["instance"]: one["outputs"] for one in found})
 
 
+class UnscheduledSuccess(Run):
+    """A manual or asset-triggered success in Airflow. prime has only its IDs and times, from an imported capture."""
+
+    def __init__(self, runs: Runs, dag_id: str, stored: Mapping[str, Any]) -> None:
+        dates = view.Dates(**{name: stored[name] and time_of(stored[name]) for name in view.Dates._fields})
+        summary: dict[str, Any] = {
+            "id": None,
+            "scheduled_at": time_of(stored["logical_date"]).replace(microsecond=0),
+            "origin": "external",
+            "by_task": False,
+            "dated": True,
+            "window": None,
+            "params": {},
+            "state": "success",
+            "started_at": stored["start_date"],
+            "finished_at": stored["end_date"],
+            "instances": {},
+        }
+        super().__init__(runs, dag_id, summary)
+        self.is_manual = True
+        self.detail = {"run": {"instances": []}, "params": {}}
+        self._identity = view.Identity(stored["run_id"], stored["run_type"], "", dates)
+
+    @property
+    def dag_run(self) -> dict[str, Any]:
+        """All fields of Airflow's DagRun."""
+        return {**self.row, "consumed_asset_events": [], **self._partition(), **self._history()}
+
+
 def _consumed(event: Mapping[str, Any]) -> dict[str, Any]:
     """Return an event of the param as Airflow has it."""
     asset = {"name": event["asset"]["uri"], "extra": {}, **event["asset"]}
@@ -295,6 +326,7 @@ class Runs:
         self._traits = traits
         self.secrets = secrets
         self._warned: set[str] = set()
+        self._imported: dict[str, list[Run]] = {}  # the unscheduled successes by DAG, as far as they have been read
         self.has_agent = "PRIME_API" in os.environ
 
     def traits(self, dag_id: str) -> view.Traits:
@@ -348,12 +380,27 @@ class Runs:
         """Yield the runs of a DAG, the last created first. query: as for the route `states`."""
         path = f"projects/{self._project}/jobs/{job_name(dag_id)}/states"
         page: dict[str, Any] = {name: at.isoformat() for name, at in query.items()}
+        dates = set[datetime]()
         while True:
             found = self.request(f"{path}?{urlencode(page)}")
-            yield from (Run(self, dag_id, summary) for summary in found["runs"])
+            runs = [Run(self, dag_id, summary) for summary in found["runs"]]
+            yield from runs
+            dates.update(run.logical_date for run in runs)
             if found["next_cursor"] is None:
-                return
+                break
             page["cursor"] = found["next_cursor"]
+        if "ended_since" not in query:
+            since, until = query.get("since", _EARLIEST), query.get("until", _LATEST)
+            yield from (run for run in self._unscheduled(dag_id, dates) if since <= run.scheduled_at < until)
+
+    def _unscheduled(self, dag_id: str, replaced: Container[datetime] = ()) -> list[Run]:
+        """Return a DAG's unscheduled successes in Airflow, newest first. replaced: logical dates that prime has run."""
+        if dag_id not in self._imported:
+            name = STATUS + job_name(dag_id)
+            rows = self.request(f"state-rows?{urlencode({'shelf': 'imports', 'name': name})}")["rows"]
+            stored = rows[name]["value"].get("unscheduled", ()) if name in rows else ()
+            self._imported[dag_id] = [UnscheduledSuccess(self, dag_id, one) for one in stored]
+        return [run for run in self._imported[dag_id] if run.logical_date not in replaced]
 
     def is_paused(self, dag_id: str) -> bool:
         """Return whether a DAG is paused. Raises Failure if it has no job."""
@@ -367,7 +414,8 @@ class Runs:
         """Return the newest run with this run_id."""
         if (dag_id, run_id) == (self._dag_id, self.own.run_id):
             return self.own
-        return self.find(dag_id, run_id)
+        found = self.find(dag_id, run_id)
+        return found or next((run for run in self._unscheduled(dag_id) if run.run_id == run_id), None)
 
     def find(self, dag_id: str, run_id: str) -> Run | None:
         """Ask the agent for the newest run with this run_id."""
@@ -413,9 +461,10 @@ class Runs:
             return None
         for span in _SPANS:
             earlier: dict[datetime, Run] = {}
-            for run in self.listed(dag_id, since=logical_date - span, until=logical_date + max(delay, _SECOND)):
+            since = logical_date - span  # if a listed tick's date is earlier still, an unlisted run can come after it
+            for run in self.listed(dag_id, since=since, until=logical_date + max(delay, _SECOND)):
                 is_left_out = (scheduled and run.is_manual) or (dated and run.is_undated)
-                if run.logical_date < logical_date and not is_left_out:
+                if since <= run.logical_date < logical_date and not is_left_out:
                     earlier.setdefault(run.logical_date, run)  # a newer run has replaced the others of its date
             if dates := [date for date, run in earlier.items() if state in (None, run.state)]:
                 return earlier[max(dates)]
@@ -441,7 +490,8 @@ class Runs:
                 )
                 known = {(one.id, one.scheduled_at) for one in found}
                 unfinished = self.listed(dag_id, ended_since=now() + _SPANS[-1])
-                return found + [one for one in unfinished if (one.id, one.scheduled_at) not in known]
+                found += (one for one in unfinished if (one.id, one.scheduled_at) not in known)
+                return found + self._unscheduled(dag_id, {one.logical_date for one in found})
             found.append(run)
         return found
 

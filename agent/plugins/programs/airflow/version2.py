@@ -443,7 +443,9 @@ class _Task:
             where = {"dag_id": dag_run.dag_id, "logical_date": dag_run.execution_date}
             if fields := self._ask("GetPreviousDagRun", **where, state=state and str(state))["dag_run"]:
                 self._add_run(fields)
-                found = self._ask("GetTaskStates", dag_id=dag_run.dag_id, logical_dates=[fields["logical_date"]])
+                tasks = list(self.dag.task_ids)  # an imported run lists none, but Airflow looks for this one
+                dates = [fields["logical_date"]]
+                found = self._ask("GetTaskStates", dag_id=dag_run.dag_id, logical_dates=dates, task_ids=tasks)
                 for states in found["task_states"].values():
                     self._add_states(fields["run_id"], ({"task_id": one, "state": states[one]} for one in states))
             return real(dag_run, state, **named)

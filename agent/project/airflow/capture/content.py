@@ -13,6 +13,7 @@ from agent.migrations import old_captures
 from agent.project.airflow.capture.events import CapturedConsumer, CapturedHistory
 from agent.project.airflow.capture.frame import Damaged, unframed
 from agent.project.airflow.capture.script import OF_THE_DATABASE, sentence_of
+from agent.project.airflow.capture.successes import UnscheduledSuccess
 from agent.util.text import listed
 
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
@@ -35,12 +36,14 @@ class CapturedDag(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         unfinished: the number of its running runs and its queued scheduled runs.
         results: oldest first.
+        unscheduled: its last manual and asset-triggered successes, newest first.
     """
 
     file: str = ""
     paused: bool
     unfinished: int = 0
     results: tuple[Result, ...] = ()
+    unscheduled: tuple[UnscheduledSuccess, ...] = ()
 
 
 class Assets(msgspec.Struct, frozen=True, kw_only=True):

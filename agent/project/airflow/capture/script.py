@@ -47,6 +47,7 @@ QUEUED_MAX = 1000  # events for one DAG, which is how many runs can wait for it 
 PENDING_MAX = 20_000  # events in the pending partitions of one DAG
 RESULTS_MAX = 10_000  # finished runs of one DAG, the newest
 ALL_RESULTS_MAX = 1_000_000  # of all DAGs
+UNSCHEDULED_MAX = 10  # manual and asset-triggered successes of one DAG, the newest
 OF_TICKS = ("scheduled", "backfill")  # the types of runs
 OWN_STATE_STORE = "airflow.state.metastore.MetastoreBackend"
 
@@ -269,7 +270,7 @@ class Database:
         limit = self.results_limit()
         unfinished = self._unfinished()
         found = {}
-        for row in self.rows(self.table("dag", f"dag_id fileloc is_paused {flags}").select()):
+        for row in self.rows(self.table("dag", f"dag_id fileloc is_paused {flags}", "next_dagrun").select()):
             is_present = row["is_active"] if self.major == 2 else not row["is_stale"]
             if is_present and not row.get("is_subdag"):
                 found[row["dag_id"]] = {
@@ -277,6 +278,7 @@ class Database:
                     "paused": bool(row["is_paused"]),
                     "unfinished": unfinished.get(row["dag_id"], 0),
                     "results": self._results(row["dag_id"], limit, is_continuous=row["dag_id"] in continuous),
+                    "unscheduled": self._unscheduled(row["dag_id"], row["next_dagrun"]),
                 }
         return found
 
@@ -309,6 +311,28 @@ class Database:
             started = row["start_date"] or row[due]  # a run that was only marked can lack its times
             times = text_of(row[due]), exact_stamp(started), exact_stamp(row["end_date"] or started)
             found.append(" ".join((row["state"], *times)))
+        return found
+
+    def _unscheduled(self, dag_id: str, next_date: datetime | None) -> list[dict[str, Any]]:
+        """Return the manual and asset-triggered successes that can precede a DAG's next runs, newest first.
+
+        A run's `prev_*_success` come from the success with the latest logical date before its own. The next scheduled
+        run's date, `next_date`, is the start of its interval, so it can be earlier than all the newest successes.
+        """
+        logical, due = ("execution_date", "execution_date") if self.major == 2 else ("logical_date", "run_after")
+        times = {"logical_date": logical, "run_after": due}
+        times.update({name: name for name in ("data_interval_start", "data_interval_end", "start_date", "end_date")})
+        runs = self.table("dag_run", "dag_id run_id run_type state", " ".join(sorted(set(times.values()))))
+        date = runs.c[logical]
+        query = runs.select().where(runs.c.dag_id == dag_id, runs.c.state == "success", date.isnot(None))
+        query = query.where(runs.c.run_type.notin_(OF_TICKS)).order_by(date.desc())
+        rows = self.rows(query.limit(UNSCHEDULED_MAX))
+        if rows and next_date is not None and rows[-1][logical] >= next_date:
+            rows += self.rows(query.where(date < next_date).limit(1))
+        found = []
+        for row in rows:
+            stamps = {name: row[column] and exact_stamp(row[column]) for name, column in times.items()}
+            found.append({"run_id": row["run_id"], "run_type": row["run_type"], **stamps})
         return found
 
     def continuous(self) -> set[str]:
@@ -612,7 +636,7 @@ class LeftBehind:
     def notes(self) -> Iterator[dict[str, str]]:
         """Yield `what` stays in Airflow, with the `dag` that it belongs to; "" = all."""
         of_runs = self._runs, self._old_results, self._backfills, self._deadlines
-        for find in (*of_runs, self._earlier_values, self._earlier_times, self._of_all):
+        for find in (*of_runs, self._earlier_values, self._of_all):
             yield from ({"dag": dag_id, "what": what} for dag_id, what in find())
 
     def _runs(self) -> Iterator[tuple[str, str]]:
@@ -657,25 +681,11 @@ class LeftBehind:
             cure = "if it reads them, pass the last values to its first run"
             yield dag_id, f"the XComs of its earlier runs, and its file uses include_prior_dates; {cure}"
 
-    def _earlier_times(self) -> Iterator[tuple[str, str]]:
-        """Incremental loads use `prev_*_success` as a cursor, but only the runs of ticks are imported."""
-        sql = self._sql
-        runs = self._database.table("dag_run", "id dag_id run_id run_type state")
-        newest = sql.select(sql.func.max(runs.c.id)).where(runs.c.state == "success").group_by(runs.c.dag_id)
-        dates = "start_date", "end_date", "data_interval_start", "data_interval_end", "execution_date"
-        users = self._mentioning(*(f"prev_{date}_success" for date in dates))
-        for row in self._database.rows(runs.select().where(runs.c.id.in_(newest))):
-            if row["run_type"] not in OF_TICKS and row["dag_id"] in users:
-                lost = f"its last success {row['run_id']}, which was not scheduled, and its file uses prev_*_success"
-                cure = "if that is its cursor, pass the time to its first run, or it may skip or repeat rows"
-                yield row["dag_id"], f"{lost}; {cure}"
-
-    def _mentioning(self, *names: str) -> list[str]:
-        """Return the DAGs whose files contain any of some names. The database does not record what tasks read."""
+    def _mentioning(self, name: str) -> list[str]:
+        """Return the DAGs whose files contain a name. The database does not record what tasks read."""
         code = self._database.table("dag_code", "fileloc source_code")
         dags = self._database.table("dag", "dag_id fileloc")
-        has_name = self._sql.or_(*(code.c.source_code.like(f"%{name}%") for name in names))
-        files = self._sql.select(code.c.fileloc).where(has_name)
+        files = self._sql.select(code.c.fileloc).where(code.c.source_code.like(f"%{name}%"))
         query = self._sql.select(dags.c.dag_id).where(dags.c.fileloc.in_(files))
         return [row["dag_id"] for row in self._database.rows(query)]
 
