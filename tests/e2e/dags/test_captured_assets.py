@@ -182,7 +182,9 @@ def played(root: Path, version: str, database: str) -> Airflow:
     (project.root / "dags/cursors.py").write_text(CURSORS)
     paths = [project.root / "dags", project.root / "include"]
     if database.startswith("postgresql"):
-        paths += project.python(DRIVERS).parents[1].glob("lib/*/site-packages")
+        (library,) = project.python().parents[1].glob("lib/python3.*")  # the drivers are compiled for one Python
+        drivers = project.python(DRIVERS, PYTHON=library.name.removeprefix("python"))
+        paths += drivers.parents[1].glob("lib/*/site-packages")
     variables = {
         "PATH": os.defpath,
         "PYTHONPATH": os.pathsep.join(map(str, paths)),
