@@ -16,7 +16,8 @@ from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from agent.jobspec.awaited import affected_ticks, awaited_after_ms, awaited_ticks
-from agent.jobspec.coverage.late_ticks import late_ticks, new_periods
+from agent.jobspec.coverage.late_ticks import late_ticks, new_periods, reloading_ticks
+from agent.jobspec.coverage.rolling import sample_ticks
 from agent.jobspec.data_windows import Bounds, DataWindows, last_where
 from agent.jobspec.jobspec import TriggerRule, WhenDisabled
 from agent.jobspec.python_calls import jobs_read_by_tick
@@ -40,6 +41,7 @@ class Link(NamedTuple):
         strict: whether a failed upstream tick prevents the run of the dependent job.
         idle: the spans (after, through) of the upstream ticks that no schedule gives a run, and that have no data.
         disabled: what the dependency says about the ticks that a disabled schedule leaves out, if anything.
+        reloads: its windows overlap, and each tick can change the data of its whole window for the dependent job.
     """
 
     timeline: Timeline
@@ -47,6 +49,12 @@ class Link(NamedTuple):
     strict: bool = True
     idle: Periods = ()
     disabled: WhenDisabled | None = None
+    reloads: bool = False
+
+    @property
+    def has_periods(self) -> bool:
+        """Whether each upstream tick has the data of its own window."""
+        return self.windows is not None and self.windows.has_length and not self.windows.latest
 
     @property
     def when_disabled(self) -> WhenDisabled:
@@ -130,6 +138,12 @@ class Reader:
             found = through_build | found  # a path that was found earlier stays
         return found
 
+    @cached_property
+    def repeated_reloads(self) -> frozenset[JobKey]:
+        """The upstream jobs whose reloads this job repeats by itself, because it has the same rolling window."""
+        links = self.behind_builds | dict(self.links)
+        return frozenset(key for key, link in links.items() if link.reloads and has_same_windows(self, key))
+
     @property
     def value_inputs(self) -> list[JobKey]:
         """The dependencies whose returned values this job takes as its `inputs`."""
@@ -151,7 +165,7 @@ class Read(NamedTuple):
             gets their returned values.
         until_ms: the tick reads no upstream tick that is later than this.
         direct: False if it reads the job through builds.
-        late: the ticks after `until_ms` that bring data which its window lacked. They need not be due yet.
+        late: the ticks after `until_ms` that complete or reload its window. They need not be due yet.
     """
 
     job: JobKey
@@ -282,6 +296,23 @@ def horizons(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
     return found
 
 
+def has_same_windows(reader: Reader, key: JobKey) -> bool:
+    """Return whether each tick of an upstream job is read by a tick with the very same window, as with `after`."""
+    own = reader.own
+    upstream = (reader.links.get(key) or reader.behind_builds[key]).windows
+    own_ticks = sample_ticks(own)
+    if upstream is None or not own_ticks:
+        return False
+    timeline = own.timeline.unlimited.regular
+
+    def has_twin(upstream_ms: int) -> bool:
+        nearest = filter(None, (timeline.latest_ms(upstream_ms), timeline.next_ms(upstream_ms)))
+        twins = (tick_ms for tick_ms in nearest if own.at(tick_ms) == upstream.at(upstream_ms))
+        return any(horizon(reader, key, tick_ms) >= upstream_ms for tick_ms in twins)
+
+    return all(map(has_twin, sample_ticks(upstream, own_ticks[0] - 1)))
+
+
 def readers(reader: Reader, key: JobKey, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds]:
     """Return the ticks of a job that read some ticks of an upstream job. This is the inverse of `reads`.
 
@@ -323,13 +354,21 @@ def early_readers(reader: Reader, key: JobKey, after_ms: int, through_ms: int, u
     first_ms, last_ms = changed
     # Through a build, even a tick that is due after them can be too early, if that build is not.
     latest_ms = until_ms if key in reader.behind_builds else min(until_ms, first_ms - 1)
+    sees_reloads = _sees_reloads(reader, key, link)
+    periods = upstream.periods_of(changed) if sees_reloads else new_periods(upstream, link.idle, changed)
+
+    def is_early(tick_ms: int) -> bool:
+        if sees_reloads:  # every tick with its data counts, and there can be thousands
+            return _has_ended(own, tick_ms)
+        late = (late_ms for read in reads(reader, tick_ms, _LATE_MAX, {key}) for late_ms in read.late)
+        return any(first_ms <= late_ms <= last_ms for late_ms in late)
+
     found = []
-    for span in _ticks_with_data_of(own, new_periods(upstream, link.idle, changed), latest_ms):
+    for span in _ticks_with_data_of(own, periods, latest_ms):
         for tick_ms in own.timeline.within(span[0] - 1, span[1]):
             if key not in reader.links and _horizons_behind_builds(reader, tick_ms)[key] >= first_ms:
                 break  # this tick and the later ones are among the other `readers`
-            late = (late_ms for read in reads(reader, tick_ms, _LATE_MAX, {key}) for late_ms in read.late)
-            if any(first_ms <= late_ms <= last_ms for late_ms in late):
+            if is_early(tick_ms):
                 found.append((tick_ms, tick_ms))
     return own.timeline.joined(found)
 
@@ -503,15 +542,25 @@ def _late_windows(reader: Reader, key: JobKey) -> DataWindows | None:
 
 
 def _with_late(reader: Reader, tick_ms: int, read: Read) -> Read:
-    """Return a read with the later upstream ticks that complete the window of the reader's tick (rule 2)."""
+    """Return a read with the later upstream ticks that complete or reload the window of the reader's tick (rule 2)."""
     upstream = _late_windows(reader, read.job)
-    if upstream is None:
+    if upstream is None or not _has_ended(reader.own, tick_ms):
         return read
     window = reader.own.at(tick_ms)
-    if window[1] > reader.own.timeline.due_ms(tick_ms):  # as with "today": its author expects only a part of the data
-        return read
     link = reader.links[read.job] if read.direct else reader.behind_builds[read.job]
+    if _sees_reloads(reader, read.job, link):
+        return read._replace(late=reloading_ticks(upstream, window, read.until_ms, _LATE_MAX))
     return read._replace(late=late_ticks(upstream, link.idle, window, read.until_ms, _LATE_MAX))
+
+
+def _has_ended(own: DataWindows, tick_ms: int) -> bool:
+    """Return whether a tick's window is over when it is due. With "today", its author expects only part of the data."""
+    return own.at(tick_ms)[1] <= own.timeline.due_ms(tick_ms)
+
+
+def _sees_reloads(reader: Reader, key: JobKey, link: Link) -> bool:
+    """Return whether the reader's past ticks become stale when the rolling window of a job covers their days again."""
+    return link.reloads and key not in reader.repeated_reloads
 
 
 def _readers_by_time(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds]:

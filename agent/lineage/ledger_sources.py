@@ -12,6 +12,7 @@ from zoneinfo import ZoneInfo
 
 from msgspec.structs import replace
 
+from agent.jobspec.coverage.rolling import reloaded_periods
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.reads import Reader
 from agent.lineage import job_links
@@ -239,6 +240,7 @@ class News:
     Attributes:
         index, at_ms, revision, seen: for the new ledger.
         loads: the changed ticks of each source, each with whether it is late.
+        reloaded: the time that a source's rolling window has loaded again after a build read it.
         newest_read: the newest tick of each source that a build can have read.
         lost: the attempts that have ended without an entry.
     """
@@ -248,6 +250,7 @@ class News:
     revision: int
     seen: dict[str, Seen] = field(default_factory=dict)
     loads: dict[JobKey, dict[int, bool]] = field(default_factory=dict)
+    reloaded: dict[JobKey, Periods] = field(default_factory=dict)
     corrections: list[tuple[JobKey, Correction]] = field(default_factory=list)
     newest_read: dict[JobKey, int] = field(default_factory=dict)
     lost: list[AttemptKey] = field(default_factory=list)
@@ -292,9 +295,10 @@ class News:
             if not ticks:
                 continue
             tables = job.entrances(source)
-            if late := [tick_ms for tick_ms, is_late in ticks.items() if is_late]:
+            late_windows = (windows.at(tick_ms) for tick_ms, is_late in ticks.items() if is_late)
+            if late := union(late_windows, self.reloaded.get(source, ())):
                 newest_day = job.newest_day({source: self.newest_read[source]})
-                yield Change(tables, Gap(OutdatedCause.LATE, union(map(windows.at, late))), newest_day)
+                yield Change(tables, Gap(OutdatedCause.LATE, late), newest_day)
             if in_order := [tick_ms for tick_ms, is_late in ticks.items() if not is_late]:
                 yield Change(tables, Gap(None, union(map(windows.at, in_order))))
         for build, correction in self.corrections:
@@ -354,6 +358,9 @@ def find_news(
         if planned is not None:
             changed |= dict.fromkeys(planned.get(source, ()), FOR_EVER)  # they change after all that has happened
         news.loads[source] = late_ticks(changed, seen.tick_ms, last_read_index)
+        link = job.reader.links.get(source) or job.reader.behind_builds[source]
+        if link.reloads and seen.tick_ms != NEVER:
+            news.reloaded[source] = reloaded_periods(windows, seen.tick_ms, changed)
         news.newest_read[source] = _advanced(seen, changed, last_read_index).tick_ms
         yield  # lets the caller pause between two sources
     return news
@@ -390,7 +397,7 @@ def late_ticks(changed: Mapping[int, int], seen_ms: int, last_read_index: int) -
 def _sources(reader: Reader) -> Iterator[tuple[JobKey, DataWindows]]:
     """Yield the jobs above a build that have a window and need all their ticks."""
     for key, link in {**reader.behind_builds, **reader.links}.items():
-        if link.windows is not None and link.windows.has_length and not link.windows.latest:
+        if link.windows is not None and link.has_periods:
             yield key, link.windows
 
 

@@ -10,10 +10,11 @@ from typing import Final
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.jobspec import DependencySpec
-from agent.jobspec.reads import STRICT, Link, Reader, takes_whole
+from agent.jobspec.reads import STRICT, Link, Reader, has_same_windows, takes_whole
 from agent.jobspec.timeline import Timeline
 from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import job_named, path_of, record_of, schedule_of
+from agent.migrations.old_schedules import has_tracked_reloads
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.tick_rows import Ranges, TickState
@@ -37,6 +38,7 @@ class Readers:
         self._windows_of = windows_of
         self._windows: dict[JobKey, DataWindows | None] = {}
         self._without_builds: dict[JobKey, Reader] = {}
+        self._reloading: dict[JobKey, bool] = {}
 
     async def of_job(self, key: JobKey) -> Reader | None:
         """Return an applied job with its dependencies and the builds above it, or None if it is not applied."""
@@ -90,8 +92,37 @@ class Readers:
             is_strict = dependency.trigger_rule in STRICT
             schedule = schedule_of(self._table, key)
             idle = _idle_spans(record_of(self._table, key).states, NEVER if schedule is None else schedule.since_ms)
-            links[key] = Link(timeline, windows, strict=is_strict, idle=idle, disabled=dependency.disabled or None)
+            reloads = await self._reloads(key) and not self._passes_only_values(key, bundle)
+            links[key] = Link(timeline, windows, is_strict, idle, dependency.disabled or None, reloads)
         return Reader(own, links)
+
+    async def _reloads(self, key: JobKey) -> bool:
+        """Return whether a job's rolling window can bring new rows for past days, of which prime knows nothing else.
+
+        A job that computes a weekly sum from a daily load does not, because a change to that load makes it stale. A
+        job that copies the last three days from a source does, and so do the jobs that repeat its windows.
+        """
+        if key not in self._reloading:
+            windows = await self._cached_windows(key)
+            try:
+                job = await self.of_job(key) if windows is not None and has_tracked_reloads(windows) else None
+                self._reloading[key] = job is not None and await self._gets_late_rows(job)
+            except ValueError:  # a run with this window fails with the reason
+                self._reloading[key] = False
+        return self._reloading[key]
+
+    async def _gets_late_rows(self, job: Reader) -> bool:
+        """Return whether the past days of a job's input can change without making the job stale."""
+        dated = [key for key, link in (job.behind_builds | dict(job.links)).items() if link.has_periods]
+        for key in dated:
+            if await self._reloads(key) and has_same_windows(job, key):
+                return True
+        return not dated
+
+    def _passes_only_values(self, key: JobKey, dependent: Bundle) -> bool:
+        """Return whether a job takes the values of an upstream job without tables. No later tick changes a value."""
+        _project, name = key
+        return name in (dependent.job.inputs or ()) and not job_links.written_by(self._table, key)
 
     async def _with_builds(self, reader: Reader) -> Reader:
         """Return a reader with its `builds`: those among its dependencies, those among theirs, and so on."""

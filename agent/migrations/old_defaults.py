@@ -39,6 +39,7 @@ from agent.migrations.old_schedules import (
     may_await_open_window,
     may_overlap_refreshes,
     may_pass_disabled_job,
+    may_reload,
 )
 from agent.migrations.old_shell import with_old_shell
 from agent.migrations.old_warehouses import (
@@ -324,6 +325,12 @@ _OF_LEVEL_27: Final = (
         "`prime problems` reports the periods that a job with a window has never loaded, including past ones",
         "set `behavior: {needs_ticks: latest}` if the task ignores its window",
         lambda bundle: has_untracked_gaps(bundle.job),
+    ),
+    Change(
+        "rolling_window_reloads",
+        "if it loads overlapping windows from a source, each run makes the past days that it covers stale downstream",
+        "set `on_stale: ignore` downstream, or a one-tick window if each run writes only one day, such as a weekly sum",
+        may_reload,
     ),
     Change(
         "open_window_not_awaited",

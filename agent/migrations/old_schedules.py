@@ -7,6 +7,8 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.coverage.gaps import says_all_ticks
+from agent.jobspec.coverage.rolling import is_rolling
+from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.intervals import rule_of
@@ -42,6 +44,23 @@ def has_untracked_gaps(job: JobSpec) -> bool:
     """Return whether only its window says that a job needs all ticks, which did not count when it was stored."""
     without_window = replace(job, task=replace(job.task, window=None))
     return not job.level and bool(job.schedule.text) and says_all_ticks(job) and not says_all_ticks(without_window)
+
+
+def may_reload(bundle: Bundle) -> bool:
+    """Return whether a job has a rolling window. Its upstream jobs are not read, so a rolling sum counts too."""
+    try:
+        return _rolls(DataWindows.of(bundle))
+    except ValueError:  # a run with this window fails with the reason
+        return False
+
+
+def has_tracked_reloads(windows: DataWindows) -> bool:
+    """Return whether a job has a rolling window, and was stored by a release in which that can outdate its readers."""
+    return bool(windows.bundle.job.level) and _rolls(windows)
+
+
+def _rolls(windows: DataWindows) -> bool:
+    return not windows.latest and is_rolling(windows)
 
 
 def with_released_overlap(parsed: ParsedJob) -> ParsedJob:

@@ -43,9 +43,9 @@ def test_plan_and_apply_print_the_same_warnings(ask, folder, monkeypatch, jobs_p
     write_job(folder, "load", writes=["postgres://db/shop/orders"])
     write_job(folder, "report", reads=["postgres://db/shop/orders"])
     write_job(folder, "orphan", upstream="nowhere")
-    write_job(folder, "daily", upstream="rolling")  # sent before its upstream job
-    write_job(folder, "rolling", window="3d")
-    lasting = [("daily", "task.window"), ("greet", "task.config.TOKEN"), ("orphan", "dependencies[0].job")]
+    write_job(folder, "daily", upstream="reloading")  # sent before its upstream job
+    write_job(folder, "reloading", behavior=LOOKBACK)
+    lasting = [("daily", "behavior"), ("greet", "task.config.TOKEN"), ("orphan", "dependencies[0].job")]
     assert deploy(ask) == lasting
     assert set(deploy(ask)) >= set(lasting[1:]), "unchanged jobs keep their warnings"
 

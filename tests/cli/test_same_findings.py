@@ -106,7 +106,6 @@ DOUBTFUL = {
     ),
     "late events": Case("late_events", {"load": ON_EVENTS | {"writes": CLICKS}, "total": DAILY | {"reads": CLICKS}}),
     "a reader of a lookback": Case("stale", {"load": DAILY | {"lookback": "3d"}, "total": DAILY | {"needs": ["load"]}}),
-    "a rolling load": Case("never rereads", {"load": DAILY | {"window": "3d"}, "total": DAILY | {"needs": ["load"]}}),
     "a repeated value": Case(
         "receives the value",
         {

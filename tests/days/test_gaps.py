@@ -387,12 +387,15 @@ async def test_a_report_turns_stale_through_a_rebuild_when_the_weekly_load_bring
 
 
 @story
-async def test_a_rolling_load_outdates_only_the_reports_of_nights_without_a_load(p):
+async def test_a_rolling_load_brings_the_day_of_a_night_without_a_load_to_its_report(p):
     await p.job("load", DAILY, "3d").job("report", EVERY_NOON, "1d", reads="load", disabled="met").apply()
     await p.until(day(11, 15))
+    await p.repair(stale=True)
     await p.disable("load", until=day(12, 15))
+    assert await p.troubled("report") == set()
+    await p.until(day(13, 15))
+    assert await p.troubled("report") == {day(11, 14), day(12, 14)}
     await p.until(day(14, 15))
-    assert await p.troubled("report") == {day(9, 14), day(12, 14)}  # the first is from before any load
     await p.repair(stale=True)
     await p.check_complete(day(9), day(14))
 

@@ -37,6 +37,7 @@ MAIL = Job("mail", "mail", 2, ("load",), after=True)
 DAILY = Job("report", "report", 4, ("load",))
 SIBLINGS = (LOAD, Job("other", "load", 2), Job("report", "report", 4, ("load", "other")))
 FOLLOWERS = (LOAD, Job("report", "report", 2, ("load",), after=True), Job("mail", "mail", 2, ("report",), after=True))
+ROLLING = replace(LOAD, rolls=2)
 CONDITIONAL = Job("other", "load", 2, shape="steps", conditional=True)
 
 OF_MUTANTS = {
@@ -64,6 +65,19 @@ OF_MUTANTS = {
     "a window has gaps only with needs_ticks": (
         FALSE_GREEN,
         GapStory("daily", "after", (Event(30, "disable", "load", 30),), files="this.yaml"),
+    ),
+    "a rolling load leaves past reports fresh": (
+        FALSE_GREEN,
+        Story((ROLLING, DAILY), (Action(73.5, "late_rows", "load"),), files="prime.yaml"),
+    ),
+    "an older rolling load overwrites late rows": (
+        FALSE_GREEN,
+        Story(
+            (replace(ROLLING, shape="steps"),),
+            (Action(72, "fail", "load", hours=8, how="store"), Action(97.5, "late_rows", "load")),
+            nights=2,
+            files="job.yaml",
+        ),
     ),
     "a step ignores its condition": (FALSE_GREEN, Story((CONDITIONAL,), ())),
     "only the last revision of a rebuild counts": (

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from agent.jobspec import intervals
-from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
+from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.coverage import advice, gaps
 from agent.jobspec.coverage.gaps import Coverage, GapCause, Gaps, data_days
 from agent.jobspec.coverage.missing_ticks import missing_ticks
@@ -354,10 +354,6 @@ def test_successive_former_windows_that_are_equal_make_one_era() -> None:
     former = (FormerWindow(march(5), WEEK), FormerWindow(march(10), DAY))
     eras = Timeline((Part(schedule(DAILY)),), (), former).eras(DAY)
     assert [(era.after_ms, era.rule) for era in eras[1:]] == [(march(5), DAY)]
-
-
-def test_only_windows_that_overlap_are_rolling() -> None:
-    assert [is_rolling(windows(DAILY, size=size)) for size in ("3d", "1d")] == [True, False]
 
 
 def test_the_incremental_window_of_a_function_has_the_zone_and_the_ticks_of_its_schedule() -> None:

@@ -78,6 +78,7 @@ WAITING = {"behavior": {"wait_for_window": True}}
         (HOURLY, {"serial_refreshes"}),
         (HOURLY | {"behavior": {"max_active_runs": 1}}, set()),
         (WINDOWED | WAITING, set()),
+        (HOURLY | {"window": "3h"}, {"rolling_window_reloads"}),
         (WINDOWED | {"dependencies": [{"job": "load", "disabled": "met"}]}, {"awaits_disabled_jobs"}),
         (WINDOWED | {"dependencies": [{"job": "load", "disabled": "wait"}]}, set()),
         (WINDOWED | WAITING | {"task": SQL["task"] | {"window": {"shift_by": "1h"}}}, {"open_window_not_awaited"}),

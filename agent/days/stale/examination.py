@@ -285,6 +285,8 @@ class Examination:
         needs_reload = await self._needs_reload(key, result)
         if needs_reload:
             roots[key] = StaleCause.LOOKBACK
+        elif await self._is_overtaken(key, result):
+            roots.setdefault(key, StaleCause.INPUT)
         if not roots and not self._draft.has_stale_ticks(key):  # nothing can become stale or fresh
             return {}
 
@@ -317,6 +319,16 @@ class Examination:
         if job is None:  # it is no longer applied
             return False
         return lookback.has_outdated(self._table, key, job.own.timeline, result.tick_ms, result.read_ms)
+
+    async def _is_overtaken(self, key: JobKey, result: TickResult) -> bool:
+        """Return whether a run has overwritten days that a later tick of its rolling window has loaded since."""
+        if not (result.changed and result.read_ms):
+            return False
+        since_ms = max(result.tick_ms, result.read_ms)
+        if not self._table.past.within(key, since_ms, result.at_ms):  # the usual case, which loads no spec
+            return False
+        job = await self._links.job(key)
+        return job is not None and lookback.is_overtaken(self._table, key, job.own, result.tick_ms, result.read_ms)
 
     async def _refresh_newest_build(self, key: JobKey, result: TickResult) -> None:
         """Make a build's newest tick fresh, if the run of an older tick has rebuilt the tables from current inputs.

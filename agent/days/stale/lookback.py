@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.lookback import AGE_MAX_MS, ticks_before
 from agent.jobspec.timeline import Timeline
 from agent.lineage.changes import finished_run
 from agent.lineage.job_keys import record_of, schedule_of
+from agent.migrations.old_schedules import has_tracked_reloads
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import FinishedRow
 from agent.runtable.rows.tick_rows import UNDER_WAY, TickResult, TickState
@@ -119,6 +121,21 @@ def has_outdated(table: Table, key: JobKey, timeline: Timeline, tick_ms: int, be
     if tick_ms not in ticks_before(timeline, next_ms, lookback_ms):  # its lookback had ended before the work began
         return False
     return _has_looked_back_from(table, key, timeline, next_ms)
+
+
+def is_overtaken(table: Table, key: JobKey, windows: DataWindows, tick_ms: int, began_ms: int) -> bool:
+    """Return whether work that began at a time would overwrite newer rows from a later tick of a rolling window.
+
+    The load of 2 to 4 March fetches its rows and then fails. The next night loads 3 to 5 March, with late rows. A
+    repair that stored the first fetch would remove them.
+    """
+    if not has_tracked_reloads(windows):
+        return False
+    next_ms = windows.timeline.next_ms(max(tick_ms, began_ms))
+    if next_ms is None or next_ms > table.rows.time_ms:  # no tick has been due since
+        return False
+    shares_days = windows.at(next_ms)[0] < windows.at(tick_ms)[1]
+    return shares_days and _has_looked_back_from(table, key, windows.timeline, next_ms)
 
 
 def _has_looked_back_from(table: Table, key: JobKey, timeline: Timeline, first_ms: int) -> bool:

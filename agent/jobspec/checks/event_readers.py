@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from agent.jobspec.check_names import Check, warning_of
-from agent.jobspec.checks.lookback_checks import is_rolling
+from agent.jobspec.coverage.rolling import is_rolling
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem
 from agent.jobspec.instances import tasks_of

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache
 from itertools import pairwise
@@ -40,22 +39,9 @@ def lookback_problems(bundle: Bundle, file: str) -> list[Problem]:
     return problems
 
 
-@lru_cache(maxsize=1024)
-def is_rolling(windows: DataWindows) -> bool:
-    """Return whether the windows of successive ticks mostly overlap, as with `size: 3d` and a daily schedule."""
-    return _mostly_overlap(_first_windows(windows))
-
-
 def _overlaps_partly(windows: DataWindows) -> bool:
-    """Return `is_rolling` without the ticks that repeat a window. Of "today, every six hours", none loads yesterday."""
-    return _mostly_overlap(dict.fromkeys(_first_windows(windows)))
-
-
-def _first_windows(windows: DataWindows) -> list[tuple[int, int]]:
-    return [windows.at(tick_ms) for tick_ms in windows.timeline.listed(BEGINNING_MS, END_MS, _COMPARED_WINDOWS)]
-
-
-def _mostly_overlap(periods: Iterable[tuple[int, int]]) -> bool:
+    """Return whether most windows overlap the next different one. Of "today, every six hours", none loads yesterday."""
+    periods = dict.fromkeys(map(windows.at, windows.timeline.listed(BEGINNING_MS, END_MS, _COMPARED_WINDOWS)))
     overlaps = [start_ms < end_ms for (_, end_ms), (start_ms, _) in pairwise(periods)]
     return 2 * sum(overlaps) > len(overlaps)
 

@@ -1,9 +1,10 @@
-"""The upstream ticks that bring the first data of a period after its reader was due."""
+"""The upstream ticks that bring data of a period after its reader was due."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import islice
 from typing import Final
 
 from agent.jobspec.data_windows import DataWindows
@@ -42,6 +43,14 @@ def late_ticks(upstream: DataWindows, idle: Periods, window: Period, until_ms: i
         if not lacking or len(found) >= at_most:
             break
     return tuple(sorted(found))[:at_most]
+
+
+def reloading_ticks(upstream: DataWindows, window: Period, until_ms: int, at_most: int) -> tuple[int, ...]:
+    """Return all ticks after a time that cover a part of a window. The arguments are those of `late_ticks`.
+
+    For the window of 2 March, read on 3 March, a daily load of the last three days has the ticks of 4 and 5 March.
+    """
+    return tuple(islice(_ticks_after(upstream, (), (window,), until_ms), at_most))
 
 
 def new_periods(upstream: DataWindows, idle: Periods, ticks: Bounds) -> Periods:

@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.api.dbt_jobs import INCREMENTAL, Dbt, dbt_house
 from tests.api.harness import in_loop
 from tests.api.repairing import LATEST, job
@@ -210,3 +212,17 @@ async def test_with_dbt_2_old_code_has_a_refresh_that_builds_the_parents(tmp_pat
         words = shlex.split((await dbt.house.agent.ok("GET", path))["models"]["command"])
         await dbt.run(*words[words.index("--select") + 1].split(), config=NATIVE)
         assert ((await dbt.house.agent.ok("GET", path))["models"]["count"], await stale(dbt)) == (0, {"report": 3})
+
+
+@pytest.mark.parametrize(("orders", "expected"), [({}, {"orders": "late"}), ({"handles_late_rows": True}, {})])
+@in_loop
+async def test_the_days_that_a_rolling_window_reloads_are_late(tmp_path: Path, orders: Any, expected: Any) -> None:
+    async with dbt_house(tmp_path) as dbt:
+        dbt.kinds = {"orders": INCREMENTAL | orders}
+        rolling = {"window": {"size": "48h", "offset": "0", "truncate_to": "d"}}
+        load = job("load", days=3, writes=["raw.orders"], task=rolling, behavior={"needs_ticks": "all"})
+        await dbt.apply(load, **BUILD)
+        await dbt.house.repair(project="p", backfill={"from": "2023-12-31", "to": "2023-12-31"})
+        assert await causes(dbt) == {}
+        await dbt.house.repair(project="p", backfill={"from": "2024-01-02", "to": "2024-01-02"})
+        assert await causes(dbt) == expected

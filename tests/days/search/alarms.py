@@ -112,7 +112,9 @@ class Alarms:
         return not self._runs_by_itself(job) or any(map(self._may_stay_stale, above))
 
     def _is_reloaded(self, job: Job) -> bool:
-        """Return whether a lookback changes past days of a job, or of a job above it."""
+        """Return whether a lookback or a rolling window changes past days of a job, or of a job above it."""
+        if job.rolls:
+            return True
         if job.lookback and (not job.compares or job.name in self.changed | self._has_failed):
             return True
         return any(self._is_reloaded(self._warehouse.jobs[name]) for name in job.above)

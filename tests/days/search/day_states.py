@@ -118,7 +118,8 @@ class DayStates:
         """Return the days that a day reads, directly or indirectly. A weekly run reads its whole week."""
         job = self.jobs[day.job]
         inputs = {Day(name, number) for name in job.above for number in job.days_of(job.tick_of(day.number))}
-        return inputs.union(*map(self.upstream, inputs))
+        reloads = {Day(one.job, number) for one in inputs for number in self.jobs[one.job].reloading(one.number)}
+        return inputs.union(*map(self.upstream, inputs), (one for one in reloads if self[one].read_at))
 
     def prerequisites(self, day: Day) -> set[Day]:
         """Return the days that can hold up a day: its inputs, and all days of a rebuild and of the rebuild's inputs."""
@@ -130,8 +131,12 @@ class DayStates:
 
     def downstream(self, day: Day) -> set[Day]:
         """Return the days that read a day, directly or indirectly."""
-        readers = {Day(name, day.number) for name in self._readers[day.job]}
+        readers = self._direct_readers(day)
         return readers.union(*map(self.downstream, readers))
+
+    def _direct_readers(self, day: Day) -> set[Day]:
+        numbers = (*self.jobs[day.job].reloaded_with(day.number), day.number)
+        return {Day(name, number) for name in self._readers[day.job] for number in numbers}
 
     def stale(self) -> dict[Day, set[str]]:
         """Return the days that may be stale, each with the jobs that prime may blame."""
@@ -272,10 +277,17 @@ class DayStates:
                 self._tell_readers(one)
                 if not state.unfinished:
                     self._catch_up(one, min(state.read_at.values()))
-                if is_old_revision:
+                if is_old_revision or self._is_overwriting(day):
                     self._change(one, [name])
             if not state.unfinished:
                 self._complete(day)
+
+    def _is_overwriting(self, day: Day) -> bool:
+        """Return whether a day's run began before a later tick of a rolling load was due, which has written since."""
+        job, began_at = self.jobs[day.job], min(self[day].read_at.values())
+        later = (Day(job.name, number) for number in range(day.number + 1, int(self.now // DAY)))
+        is_reloaded = any(job.tick_of(number) > began_at for number in job.reloading(day.number))
+        return is_reloaded and any(job.tick_of(one.number) > began_at and self[one].ran_at > -inf for one in later)
 
     def rewritten(self, name: str, tick: float) -> None:
         """A manual run writes the rows of a tick. That changes nothing about the tick, only about its readers."""
@@ -338,8 +350,8 @@ class DayStates:
             self.changes.setdefault(day, {}).update(dict.fromkeys(roots, self.now))
 
     def _tell_readers(self, day: Day) -> None:
-        for name in self._readers[day.job]:
-            self._change(Day(name, day.number), [day.job, *self.changes.get(day, ())])
+        for reader in sorted(self._direct_readers(day)):
+            self._change(reader, [day.job, *self.changes.get(day, ())])
 
     def _catch_up(self, day: Day, read_at: float) -> None:
         if later := {root: at for root, at in self.changes.pop(day, {}).items() if at > read_at}:

@@ -51,6 +51,22 @@ def conditional_story_of(seed: int) -> Story:
     return _story_with(luck, tuple(jobs))
 
 
+def rolling_story_of(seed: int) -> Story:
+    """Return a story whose first load has a rolling window instead of a lookback, and often finds late rows.
+
+    A day of that load has several ticks, so the user never marks, dismisses or edits it, or runs it by hand.
+    """
+    luck = random.Random(f"rolling {seed}")
+    load, *others = _daily_jobs(luck)
+    load = replace(load, rolls=luck.choice((1, 2)), lookback=0, compares=False, deletes=False)
+    story = with_defaults(_story_with(luck, (load, *(replace(job, values=False) for job in others))), seed)
+    left_out = ("mark", "dismiss", "edit", "restate", "run_by_hand")
+    actions = [one for one in story.actions if one.job != load.name or one.what not in left_out]
+    midnights = ((story.begin + night + 1) * DAY for night in range(story.nights))
+    actions += (Action(midnight + 1.5, "late_rows", load.name) for midnight in midnights if luck.random() < 0.7)
+    return replace(story, actions=tuple(sorted(actions, key=lambda action: action.at)))
+
+
 def _story_with(luck: random.Random, jobs: tuple[Job, ...]) -> Story:
     begin, nights = 2, luck.choice((2, 2, 3, 3, 4))
     if any(job.weekly for job in jobs):  # its first tick is on day 7

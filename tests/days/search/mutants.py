@@ -148,6 +148,10 @@ MUTANTS: Final = {
     "a job without a window is a rebuild only in Python": Mutant(
         [(terms, "rebuilds_by_default", _returning(value=False))]
     ),
+    "a rolling load leaves past reports fresh": Mutant([(reads, "_sees_reloads", _returning(value=False))], "rolling"),
+    "an older rolling load overwrites late rows": Mutant(
+        [(lookback, "is_overtaken", _returning(value=False))], "rolling"
+    ),
     "a report does not wait for a disabled load": Mutant([(reads.Link, "when_disabled", WhenDisabled.MET)], "gaps"),
     "a window has gaps only with needs_ticks": Mutant([(declarations, "says_all_ticks", _sets_needs_ticks)], "gaps"),
     "a past tick gets the present window": Mutant([(former_windows, "ended", _returning(None))], "gaps"),

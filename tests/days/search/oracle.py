@@ -147,8 +147,10 @@ class Warehouse:
         """Return how many late rows a day must have: those that were reported, or came before its last reload.
 
         That is due with the end of the lookback. If the newest ticks were dismissed, the next success makes it up.
+        A rolling window loads the day for the last time in the newest successful tick that covers it.
         """
         newest = max(self.succeeded[job.name], default=0)
         last_look = min(job.tick_of(day) + job.lookback * DAY, newest)
+        last_look = max([last_look, *self.succeeded[job.name].intersection(map(job.tick_of, job.reloading(day)))])
         arrivals = enumerate(self.arrivals.get((job.name, day), ()), start=1)
         return max((count for count, one in arrivals if one.is_reported or one.at < last_look), default=0)

@@ -300,7 +300,8 @@ class Player:
         """The user loads a day again."""
         assert action.day is not None
         self._disturb(1)  # a day that was never loaded leaves the jobs after it missing
-        self.simulation.record("requested", action.job, [action.day], action.how)
+        days = [action.day, *self._warehouse.jobs[action.job].reloading(action.day)]
+        self.simulation.record("requested", action.job, days, action.how)
         self.simulation.type(f"prime backfill shop/{action.job} --day {date_of(action.day)} --again {action.how} --yes")
 
     def run_by_hand(self, action: Action) -> None:

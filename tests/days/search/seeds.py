@@ -12,7 +12,7 @@ from tests.days.search.aged.play import AgedPlayer
 from tests.days.search.aged.stories import AgedStory, aged_story_of
 from tests.days.search.batches.play import BatchPlayer
 from tests.days.search.batches.stories import BatchStory, batch_story_of
-from tests.days.search.draw import conditional_story_of, story_of, with_defaults
+from tests.days.search.draw import conditional_story_of, rolling_story_of, story_of, with_defaults
 from tests.days.search.gap_play import GapPlayer
 from tests.days.search.gap_stories import GapStory, gap_story_of
 from tests.days.search.keys.draw import key_story_of
@@ -40,12 +40,15 @@ def _on_call_story_of(seed: int) -> AnyStory:
 
 
 def _usual_kind(seed: int) -> str:
+    if seed % 16 == 10:
+        return "rolling"
     return "gaps" if seed % 4 == 3 else "days"
 
 
 DRAWS: Final[dict[str, Callable[[int], AnyStory]]] = {
     "days": lambda seed: with_defaults(story_of(seed), seed),
     "when": lambda seed: with_defaults(conditional_story_of(seed), seed),
+    "rolling": rolling_story_of,
     "gaps": gap_story_of,
     "wide": wide_story_of,
     "on-call": _on_call_story_of,

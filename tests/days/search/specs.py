@@ -71,7 +71,7 @@ def _work(job: Job, code: Code) -> dict[str, Any]:
         work = f"{job.name},{code.revisions},{code.edit},{role}"
         return {"executor": "sim", "config": {"IMAGE": "none", "WORK": work, **config}}
 
-    window = {"window": {"size": "1w" if job.weekly else "1d"}} if job.has_days else {}
+    window = {"window": {"size": "1w" if job.weekly else f"{1 + job.rolls}d"}} if job.has_days else {}
     if job.shape == "steps":
         store = container(
             "store", FETCHED="{{ .tasks.fetch.outputs.rows }}", FETCHED_BY="{{ .tasks.fetch.outputs.code }}"

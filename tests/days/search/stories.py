@@ -74,6 +74,7 @@ class Job(Plain):
         compares: it has `compare_data`, and reports its rows.
         stages: its steps pass their rows through a folder that a setup hook creates and a teardown hook removes.
         skips: the days for which the source of a load has no data, so that its task skips them.
+        rolls: how many earlier days the rolling window of a load also covers.
     """
 
     name: str
@@ -92,6 +93,7 @@ class Job(Plain):
     compares: bool = False
     stages: bool = False
     skips: tuple[int, ...] = ()
+    rolls: int = 0
 
     @property
     def has_days(self) -> bool:
@@ -103,9 +105,17 @@ class Job(Plain):
         return replace(self, above=tuple(name for name in self.above if name not in names))
 
     def days_of(self, tick: float) -> range:
-        """Return the days in the window of a tick."""
+        """Return the days in the window of a tick, without those that a rolling window loads again."""
         end = int(tick // DAY)
         return range(end - (7 if self.weekly else 1), end)
+
+    def reloaded_with(self, day: int) -> range:
+        """Return the earlier days that the tick of a day loads again."""
+        return range(max(0, day - self.rolls), day)
+
+    def reloading(self, day: int) -> range:
+        """Return the later days whose ticks load a day again."""
+        return range(day + 1, day + 1 + self.rolls)
 
     def tick_of(self, day: int) -> float:
         """Return the tick that has the data of a day."""
@@ -182,7 +192,7 @@ class Story(Plain):
             yield replace(self, actions=without(self.actions, action))
         yield from self.with_defaults("alerts", "spares_mail", "repairs_all", "channel", "files")
         for job in self.jobs:
-            keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares", "skips")
+            keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares", "skips", "rolls")
             for plainer in job.with_defaults("conditional", *keys):
                 yield replace(self, jobs=tuple(plainer if one is job else one for one in self.jobs))
 

@@ -172,7 +172,7 @@ class Tasks:
         if job.values:
             above = [_table_of(json.loads(environment["INPUTS"])[name]) for name in job.above]
         if job.has_days:
-            days = list(job.days_of(tick))
+            days = [*job.reloaded_with(job.days_of(tick)[0]), *job.days_of(tick)]
         elif job.kind == "cursor":
             days = list(range(int(environment["LAST"]) + 1, int(self.simulation.now // DAY)))
         else:

@@ -94,12 +94,6 @@ def test_a_build_between_automatic_jobs_must_be_free_to_run(keys: dict, is_warne
     Project((replace(LOAD, on_stale="run"), BUILD, replace(REPORT, on_stale="wait"))).play(story)
 
 
-def test_a_reader_with_a_shorter_window_misses_the_late_rows_of_a_rolling_load() -> None:
-    assert warned_jobs((LOAD, BUILD, REPORT), load="3d") == ["report"]
-    assert warned_jobs((LOAD, BUILD, REPORT), load="3d", report="3d") == []
-    assert warned_jobs((LOAD, BUILD, REPORT)) == []
-
-
 @pytest.mark.parametrize("name", ["load", "follower"])
 def test_a_lookback_with_a_rolling_window_is_refused(name: str) -> None:
     with pytest.raises(Refused, match=rf"{name}/job.yaml.*behavior.lookback"):

@@ -60,10 +60,13 @@ def has_new_input(
 
 
 def _predates_reload(table: Table, run: Run, inputs: TickInputs) -> bool:
-    """Return whether a run of a job with `lookback` began before a newer tick which loads its day again."""
+    """Return whether a run began before a newer tick whose `lookback` or rolling window loads its day again."""
     key = present_key(table, path_in(run), run.created_at_ms)
     began_ms = read_ms(run) or run.created_at_ms  # 0 if only hooks have succeeded, or an earlier release has run it
-    return lookback.has_outdated(table, key, inputs.reader.own.timeline, run.scheduled_at_ms, began_ms)
+    own = inputs.reader.own
+    if lookback.is_overtaken(table, key, own, run.scheduled_at_ms, began_ms):
+        return True
+    return lookback.has_outdated(table, key, own.timeline, run.scheduled_at_ms, began_ms)
 
 
 def _may_have_unrecorded_change(table: Table, run: Run, upstream_ticks: Sequence[Tick], task_index: int) -> bool:

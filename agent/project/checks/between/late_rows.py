@@ -8,15 +8,12 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Final
 
-from agent.jobspec.checks.lookback_checks import is_rolling
-from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale
 from agent.jobspec.lookback import DAY_MS, length_ms
 from agent.jobspec.needed_ticks import ReadThrough, past_kind
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, Incremental, Model
-from agent.jobspec.timeline import BEGINNING_MS
 from agent.lineage.listing import Listing, identity
 from agent.migrations.old_repairs import with_old_repairs
 from agent.project.checks.between.job_set import Finding, JobSet, warning
@@ -34,9 +31,6 @@ def late_row_warnings(jobs: JobSet) -> Iterator[Finding]:
         if reader != load_of[reader] and (reader in jobs.checked or load_of[reader] in jobs.checked):
             with suppress(ValueError):  # a wrong list of models has its own message
                 yield from _below_lookback(jobs, reader, load_of)
-    for reader in jobs.checked:
-        with suppress(ValueError):  # so has a wrong window
-            yield from _below_rolling_loads(jobs, reader)
     for build, checked in _builds_nearby(jobs).items():
         yield from _of_build_between(jobs, build, checked)
 
@@ -173,45 +167,6 @@ def _of_build_between(jobs: JobSet, build: JobKey, checked: JobKey) -> Iterator[
     place = "between two jobs that repair themselves (`on_stale: run` or `lookback`)"
     text = f"{jobs.name_of(build)} rebuilds all its data {place}, so {effect}"
     yield warning(checked, "behavior", text)
-
-
-# -- below a rolling window --------------------------------------------------------------------------------------------
-
-
-def _below_rolling_loads(jobs: JobSet, reader: JobKey) -> Iterator[Finding]:
-    """Warn about each load that fetches days again which this reader never reads again.
-
-    A daily load with a window of three days rewrites 3 March on 6 March. The report of 3 March stays as it was.
-    """
-    if not jobs.jobs[reader].upstreams or not _turns_stale(jobs.jobs[reader].spec):
-        return
-    for load in jobs.visible(_across_builds(jobs, reader, jobs.upstreams)):
-        if jobs.jobs[load].upstreams:  # it is a rolling sum, and no load
-            continue
-        loaded = jobs.windows(load)
-        if _is_shorter(jobs.windows(reader), loaded) and is_rolling(loaded):
-            text = (
-                f"the windows of {jobs.name_of(load)} overlap, so it loads late rows for days that "
-                f"{jobs.name_of(reader)} never rereads; give the upstream job a one-tick window with "
-                "`behavior.lookback`, and this job `behavior.on_stale: run`"
-            )
-            yield warning(reader, "task.window", text)
-
-
-def _is_shorter(reader: DataWindows, load: DataWindows) -> bool:
-    """Return whether a reader needs each of its windows, and these are clearly shorter than those of a load."""
-    if reader.latest or not reader.has_length:
-        return False
-    return 0 < _length_ms(reader) < 0.9 * _length_ms(load)  # days and months differ a little
-
-
-def _length_ms(windows: DataWindows) -> int:
-    """Return the length of the window of a job's first tick, or 0 if it has no tick."""
-    tick_ms = windows.timeline.next_ms(BEGINNING_MS)
-    if tick_ms is None:
-        return 0
-    start_ms, end_ms = windows.at(tick_ms)
-    return end_ms - start_ms
 
 
 # -- kinds of jobs -----------------------------------------------------------------------------------------------------
