@@ -30,6 +30,7 @@ def rolled_back(rows: TableImage) -> list[RolledBack]:
         RolledBack("pool size overrides", sorted(pools), "prime pool list"),
         RolledBack("disabled jobs", sorted(disabled), "prime schedule list"),
         RolledBack("job state", sorted(with_state), "prime job state JOB"),
+        RolledBack("kept files", sorted(rows.kept_files), "prime files list"),
     ]
 
 

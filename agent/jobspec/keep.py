@@ -17,9 +17,14 @@ JOURNALS: Final = ("-wal", "-journal", ".wal")  # the endings of the files that 
 def kept_path(text: str) -> str:
     """Return a path without needless slashes and dots. Raises ValueError if nothing can be kept there."""
     path = place_of(normal_entry(text)) or WHOLE_PROJECT
-    if name := next(filter(has_disposable_name, path.split("/")), ""):
+    if name := next(filter(is_never_kept, path.split("/")), ""):
         raise ValueError(f"{shorten(name)} is never kept, because prime treats it as temporary; use another name")
     return path
+
+
+def is_never_kept(name: str) -> bool:
+    """Return whether `keep` skips everything with this name. A kept clone is useless without its `.git`."""
+    return name != ".git" and has_disposable_name(name)
 
 
 def covers(entries: Container[str], path: str) -> bool:

@@ -48,6 +48,7 @@ class FileEnds:
                 return note
             check.discards_new_files = note.reason in LOST or self.saves.store.backend.has_succeeded(place_of(run))
         check.exempt = artifacts
+        check.started_at_ms = note.started_at_ms
         check.is_final = check.workdir is not None and is_final_reader(run, attempt.instance)
         attempt.file_check = check
         return note

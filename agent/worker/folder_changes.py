@@ -89,6 +89,17 @@ class Folder:
             return ""
         return "" if is_same else "changed"
 
+    def touched_since(self, paths: Iterable[str], since_ns: int) -> set[str]:
+        """Return the paths whose ctime is not before a time. Unlike the modification time, no task can reset it."""
+        found = set()
+        for names, group in by_folder(paths):
+            with contextlib.suppress(OSError), self.opened(names) as folder:
+                for path in group:
+                    with contextlib.suppress(OSError):
+                        if os.lstat(path.rpartition("/")[2], dir_fd=folder).st_ctime_ns >= since_ns:
+                            found.add(path)
+        return found
+
     @contextlib.contextmanager
     def opened(self, names: Sequence[str]) -> Iterator[int]:
         """Yield the descriptor of this folder, or of one below it. Raises OSError."""

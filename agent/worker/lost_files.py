@@ -52,6 +52,7 @@ _IN_ATTEMPT: Final = re.compile(rf"{_IN_EVERY_ATTEMPT}|\.env|\.secret|\.unhandle
 _IN_HOME: Final = re.compile(rf"{_IN_EVERY_ATTEMPT}|\..*").fullmatch  # the directory may be its user's HOME
 _OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
 _UNKNOWN_STATE: Final = FileState(size=-1, written_ns=0, read_ns=0)  # every file differs from it
+_CLOCK_LAG_MS: Final = 50  # a file's ctime comes from a coarse clock, so it can precede the start of its writer
 _NO_ARTIFACTS: Final = PathPatterns.of(())
 _NOT_SHARED: Final = f"{words.DELETED_WITH_ATTEMPT}, because steps share files only with `workdir: shared`"
 
@@ -128,6 +129,7 @@ class FileCheck:
         deployed, inputs: the job's `files` in `in/`, and all that prime has written there besides `kept`.
         untouched: whole files and folders at the top of `in/`, with their content, that are known to be unchanged.
         kept: the namespace's files that were laid over its working directory.
+        started_at_ms: when the task began, if that is known.
         is_finished: as in `Leftovers`.
         discards_new_files: they are the debris of an interrupted script, and no record of its work.
         exempt: the files that it has stored for download, or returned.
@@ -151,6 +153,7 @@ class FileCheck:
     untouched: Listing = field(default_factory=dict)
     kept: Files = field(default_factory=dict)
     workdir: WorkdirListing | None = None
+    started_at_ms: int | None = None
     is_finished: bool = True
     discards_new_files: bool = False
     exempt: Collection[str] = ()
@@ -262,7 +265,9 @@ class FileCheck:
         base = self.baseline()
         before = base.listing
         after = self._listing_of(base.folder) if before else base.folder.foreign_entries()
-        edited = {path: change for path, change in _edits(base, after).items() if self._is_lost(path)}
+        suspects = dict.fromkeys(self._touched(base, after), _UNKNOWN_STATE)
+        edited = _edits(base, after, before | suspects if suspects else before)
+        edited = {path: change for path, change in edited.items() if self._is_lost(path)}
         new = [path for path in each_new_file(before, after) if self._is_lost(path) and path not in self.exempt]
         new = [path for path in new if not self.artifacts.matches(path)]  # one that is too large has its own warning
         download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
@@ -285,6 +290,13 @@ class FileCheck:
             return folder.listing()
         rest = replace(folder, is_own=lambda name: name in self.untouched or folder.is_own(name))
         return self.untouched | rest.listing()
+
+    def _touched(self, base: Baseline, after: Listing) -> set[str]:
+        """Return the files that may have been edited although their size and time are the same, as after `cp -p`."""
+        if self.started_at_ms is None:
+            return set()
+        paths = (path for path in base.originals if path in after and path not in self.untouched)
+        return base.folder.touched_since(filter(self._is_lost, paths), (self.started_at_ms - _CLOCK_LAG_MS) * 1_000_000)
 
     def _is_lost(self, path: str) -> bool:
         """Return whether a change in `in/` is the task's own, and is not saved."""
@@ -322,12 +334,12 @@ class FileCheck:
         return unread if unread and (follows_single_task or records_reads(str(before.folder.parent))) else set()
 
 
-def _edits(base: Baseline, after: Listing, before: Listing | None = None) -> dict[str, str]:
+def _edits(base: Baseline, after: Listing, before: Listing) -> dict[str, str]:
     """Return the deployed and kept files that were "changed" or "deleted".
 
     If a database's writer was killed, even a query replays the kept journal into it. That does not count.
     """
-    found = edits(base.folder, base.originals, base.listing if before is None else before, after)
+    found = edits(base.folder, base.originals, before, after)
     for path in list(found):
         replayed = [journal for journal in journals_of(path) if journal in base.present and journal not in after]
         for recovered in (path, *replayed) if replayed else ():

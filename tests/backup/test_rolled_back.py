@@ -18,7 +18,7 @@ def test_it_names_the_sets_pools_and_applied_jobs_that_have_such_state() -> None
     for job in ("active", "paused", "deleted"):
         assert line.apply(job, "0 2 * * *", start_date="2026-03-01").ok
     rows = line.driver.table.rows
-    assert [state.names for state in rolled_back(rows)] == [[]] * 4
+    assert [state.names for state in rolled_back(rows)] == [[]] * 5
 
     rows.partition_sets["p/n/customers"] = PartitionSet({"acme": KeyDates()})
     rows.projects["p"].sizes["warehouse"] = PoolSize(2, 0, "me")
@@ -26,11 +26,13 @@ def test_it_names_the_sets_pools_and_applied_jobs_that_have_such_state() -> None
         rows.schedules[path] = replace(rows.schedules[path], off=Off(OffReason.OPERATOR, 0))
         rows.states[path] = StoredState()
     del rows.jobs["p"]["deleted"]
+    rows.kept_files["p/n"] = "digest"
     assert {state.kind: state.names for state in rolled_back(rows)} == {
         "partition keys": ["p/n/customers"],
         "pool size overrides": ["p/warehouse"],
         "disabled jobs": ["p/paused"],
         "job state": ["p/paused"],
+        "kept files": ["p/n"],
     }
 
 

@@ -333,6 +333,67 @@ def test_another_job_can_take_over_the_files_of_a_pruned_one_and_a_rollback_retu
     assert (project.run("send"), project.seen) == ("success", ["1", "2", "3"])
 
 
+@pytest.mark.parametrize("others", [{}, {"send": {"run": "true"}}], ids=["pruned", "edited"])
+def test_a_job_takes_over_files_only_once_their_last_writer_has_finished(project, others):
+    project.apply(send=SENDS | {"run": f"{SEND}; {WAIT}"})
+    running = project.start("send")
+    until(project.log.with_suffix(".waiting").exists)
+    project.write(mail=SENDS, **others)
+    refused = project.prime("job", "apply", "--prune", "--yes")
+    project.log.with_suffix(".go").touch()
+    assert (refused.code, running in refused.err) == (4, True)
+    assert project.agent.wait_final(running)["state"] == "success"
+    project.must("job", "apply", "--prune", "--yes")
+    assert (project.run("mail"), project.seen) == ("success", ["1", "2"])
+
+
+def test_pruning_a_held_job_cannot_drop_the_files_that_its_successor_keeps(project):
+    project.apply(send={"run": SEND})
+    project.run("send")
+    project.write(mail=SENDS)
+    refused = project.prime("job", "apply", "--prune", "--yes")
+    assert (refused.code, "`prime job rename send mail`" in refused.err) == (4, True)
+    project.must("job", "rename", "send", "mail")
+    project.must("job", "apply")
+    assert (project.run("mail"), project.seen) == ("success", ["1", "2"])
+
+
+@pytest.mark.parametrize("was_uploaded", [False, True])
+def test_a_file_that_primeignore_lists_is_not_left_behind_in_the_checkout(project, was_uploaded):
+    write(project.folder, {"sent.txt": "a\nb\n"})
+    if was_uploaded:
+        project.apply(send=SENDS)
+    project.write(send=SENDS)
+    write(project.folder, {".primeignore": "*.txt\n"})
+    assert [project.prime("job", verb).code for verb in ("plan", "apply")] == [4, 4]
+    project.must("files", "put", "sent.txt")
+    project.must("job", "apply")
+    assert (project.run("send"), project.seen) == ("success", ["3"])
+
+
+def test_a_clean_checkout_does_not_take_away_the_files_that_a_kept_folder_began_with(project):
+    script = 'for id in 1 2 3; do [ -e sent/$id ] || { touch sent/$id; echo $id >> "$SEEN"; }; done'
+    write(project.folder, {"sent/.gitkeep": "", "sent/1": "", "sent/2": "", "sent/old": ""})
+    project.apply(send={"run": script, "keep": ["sent"], "files": ["."]})
+    assert project.run("send") == "success"
+    (project.folder / "sent/old").unlink()
+    project.must("job", "apply")  # deleting some of them is an ordinary edit
+    (project.folder / "sent").rename(project.folder.parent / "sent")
+    write(project.folder, {"sent/.gitkeep": ""})
+    assert project.prime("job", "apply").code == 4
+    project.must("files", "put", "../sent/1", "sent/1")
+    write(project.folder, {".primeignore": "sent/2\n"})
+    project.must("job", "apply")
+    assert (project.run("send"), project.seen) == ("success", ["3", "2"])
+
+
+def test_an_uploaded_clone_has_its_history(project):
+    project.write(send=SENDS)
+    write(project.folder.parent, {"clone/.git/HEAD": "main", "clone/.tmp": ""})
+    project.must("files", "put", "../clone", "clone")
+    assert project.files() == ["clone", "clone/.git", "clone/.git/HEAD"]
+
+
 def test_an_experiment_neither_saves_files_nor_holds_its_job(project):
     project.apply(send=SENDS, other={"run": "true"})
     assert project.run("send") == "success"
@@ -383,6 +444,7 @@ def test_a_job_moves_from_local_runs_to_a_cluster_only_once_its_files_are_decide
         project.must("files", "put", "sent.txt")
     else:
         project.must("files", "rm", "sent.txt", "--local")
+        (project.folder / "sent.txt").unlink()
     project.must("job", "apply")
     project.run("send")
     project.apply(send={**SENDS, "retries": 1})

@@ -55,7 +55,10 @@ def test_a_setting_that_lets_tasks_overlap_is_rejected(behavior):
     assert problem_keys(KEEP | {"behavior": behavior}) == [f"behavior.{key}" for key in behavior]
 
 
-@pytest.mark.parametrize("entry", ["*.db", "a?.db", "../a", "/a", "", ".venv", "a/.tmp-b/c", "a.db-shm"])
+@pytest.mark.parametrize(
+    "entry",
+    ["*.db", "a?.db", "../a", "/a", "", ".venv", "a/.tmp-b/c", "a.db-shm", "~/.cache", "$DATA/a", "{{ .proj.a }}.db"],
+)
 def test_an_entry_that_would_keep_nothing_is_rejected(entry):
     assert [key[:4] for key in problem_keys({"keep": [entry]})] == ["keep"]
 

@@ -231,7 +231,8 @@ def continues_an_ignored_list(rng: Random) -> Habit:
     )
     ported = replace(habit, keys={"keep": [record]}, uploaded=("mailed.txt",), primeignore=(record,), is_harmless=True)
     slip = replace(habit, keys=rng.choice([{}, ported.keys]), remedies={"prime files put": ported})
-    return rng.choice([ported, slip, slip])
+    never_uploaded = replace(slip, keys=ported.keys, primeignore=ported.primeignore)
+    return rng.choice([ported, slip, never_uploaded])
 
 
 def reads_an_ignored_token(rng: Random) -> Habit:

@@ -127,7 +127,7 @@ def act(folder: Path, action: str, path: str, other: str, number: int) -> None:
 @pytest.mark.parametrize("seed", range(effort(short=15, long=1000)))
 def test_consecutive_attempts_see_what_consecutive_runs_in_a_checkout_do(namespace, seed):
     chance = random.Random(seed)
-    paths = ["a", "b", "a/a", "a/b", "b/a", "a/a/a", "run.sh", "lib", "lib/x", "not-utf8-\udcff"]
+    paths = ["a", "b", "a/a", "a/b", "b/a", "a/a/a", "run.sh", "lib", "lib/x", "not-utf8-\udcff", "b/.git/HEAD"]
     namespace.deployed = {"run.sh": "run", "lib/x": "x", "a/b": "seed"}
     checkout = top(namespace.start())
     for _run in range(6):
@@ -158,6 +158,25 @@ def test_only_covered_paths_are_saved_and_never_assets_or_temporary_files(namesp
     left = ["data/a", "data/.tmp1", "data/__pycache__/a.pyc", "db/a.db", "db/a.db-wal", "db/a.db-shm", "db/b", "c"]
     write(top(base), dict.fromkeys([*left, "data/query.sql"], "new"))
     assert set(namespace.save(base, ["data", "db/a.db"])) == {"data/a", "db/a.db", "db/a.db-wal"}
+
+
+def test_a_kept_clone_keeps_its_history(namespace):
+    namespace.run({"clone/.git/HEAD": "one", "clone/a": "1"}, ["clone"])
+    base = namespace.start()
+    assert (top(base) / "clone/.git/HEAD").read_text() == "one"
+    assert set(base.originals) == {"clone/a"}  # another job's `git status` rewrites the index, and is no edit
+    shutil.rmtree(top(base) / "clone")
+    namespace.save(base, ["clone"])
+    assert namespace.kept == {}
+
+
+def test_an_absolute_link_into_the_working_directory_works_in_the_next_one(namespace):
+    base = namespace.start()
+    write(top(base), {"data/2024/a": "1"})
+    (top(base) / "data/latest").symlink_to(top(base) / "data/2024")
+    namespace.save(base)
+    shutil.rmtree(top(base))
+    assert (top(namespace.start()) / "data/latest/a").read_text() == "1"
 
 
 def test_an_asset_wins_over_a_kept_path_which_stays_kept(namespace):

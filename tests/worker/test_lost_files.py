@@ -82,6 +82,17 @@ def test_edits_deletions_and_new_files_are_reported(attempt):
     assert reported(check) == ["data/seen.txt", "inbox/a.csv", "done/"]
 
 
+def test_an_edit_that_keeps_the_size_and_time_is_reported(tmp_path):
+    attempt = Attempt(tmp_path, shared=False)
+    check = attempt.start()
+    check.started_at_ms = time.time_ns() // 1_000_000
+    status = (attempt.folder / "data/seen.txt").stat()
+    write(attempt.folder, {"data/seen.txt": "new"})
+    os.utime(attempt.folder / "data/seen.txt", ns=(status.st_atime_ns, status.st_mtime_ns))
+    (attempt.folder / "run.sh").chmod(0o755)
+    assert reported(check) == ["data/seen.txt"]
+
+
 def test_a_commit_in_a_clone_from_an_earlier_step_loses_no_file(shared):
     write(shared.folder, {".git/HEAD": "main", "prices.json": "old"})
     check = shared.start()

@@ -22,7 +22,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import ByteProgress
 from agent.cli.terminal.values import size_text
 from agent.client.uploads import FileBody
-from prime._left_files import has_disposable_name, named
+from prime._left_files import named
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -257,7 +257,7 @@ def _path_in_project(source: Path) -> str:
 def _pack(source: Path, path: str, into: IO[bytes]) -> None:
     """Write a file with its journals, or a folder without its temporary files. Exits if that is too much."""
     from agent.file_store.manifest import BYTES_MAX, LIMITS
-    from agent.jobspec.keep import JOURNALS, kept_path
+    from agent.jobspec.keep import JOURNALS, is_never_kept, kept_path
 
     with common.exit_on(ValueError):
         path = kept_path(path)
@@ -268,7 +268,7 @@ def _pack(source: Path, path: str, into: IO[bytes]) -> None:
     def wanted(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         nonlocal size
         archive.inodes.clear()  # type: ignore[attr-defined]  # so that a hard link is stored as a copy
-        if has_disposable_name(member.name.rpartition("/")[2]) or member.isdev():
+        if is_never_kept(member.name.rpartition("/")[2]) or member.isdev():
             return None
         if (size := size + member.size) > BYTES_MAX:
             fail(formatting.cell(f"{source} is too large, because a namespace can keep {LIMITS}"), USAGE)

@@ -194,6 +194,10 @@ def read_jobs(
     _refuse_errors(selection, where)
     with suppress_refused(HTTPStatus.FORBIDDEN):  # a viewer may plan, but not list kept files
         refuse_left_behind(client, folder, selection.changed)
+        if keepers := [job for job in selection.changed if job.file.parsed.job and job.file.parsed.job.keep]:
+            from agent.cli.project.first_versions import refuse_empty_start
+
+            refuse_empty_start(client, folder, keepers)
     return selection
 
 

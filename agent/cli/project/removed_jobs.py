@@ -166,10 +166,15 @@ class RemovedJobs:
                 suspects.setdefault((one["project"], one["namespace"]), {})[name] = ours[name]
         for (project, namespace), jobs in suspects.items():
             if same := list(self._same_jobs(project, namespace, list(jobs.values()))):
+                fact = (
+                    f"the new project {self._project} would run {listed(same)} a second time, beside project {project}"
+                )
+                has_keep = any((spec := jobs[name].file.parsed.job) and spec.keep for name in same)
+                copy = f"; kept files do not move, so first copy them with `prime files get -p {project}` and `put`"
                 return Objection(
-                    f"the new project {self._project} would run {listed(same)} a second time, beside project {project}",
+                    fact,
                     f"keep the project's name, run `prime job disable --all -p {project} --reason TEXT`, "
-                    f"or use --leave '{project}/*' to run both",
+                    f"or use --leave '{project}/*' to run both{copy if has_keep else ''}",
                 )
         return None
 

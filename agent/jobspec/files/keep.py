@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import Final
 
@@ -13,6 +14,7 @@ from agent.jobspec.limits import ENTRIES_MAX
 from agent.jobspec.yaml_document import shorten
 
 _SCRIPTS: Final = ("shell", "python")
+_EXPANDED: Final = re.compile(r"^~(/|$)|(^|/)\$[A-Za-z_]|\$\{|\{\{")  # what a shell or a template would replace
 
 
 def with_keep(job: JobSpec, reader: Reader) -> JobSpec:
@@ -41,6 +43,11 @@ def with_keep(job: JobSpec, reader: Reader) -> JobSpec:
 def _entry(text: str) -> str:
     if "*" in text or "?" in text:
         raise ValueError(f"expected a file or folder, got the pattern {shorten(text)}; list the files, or their folder")
+    if _EXPANDED.search(text):
+        raise ValueError(
+            f"expected a literal path, got {shorten(text)}; `keep` does not expand `~`, variables or templates, so "
+            "write the path relative to the task's working directory"
+        )
     return kept_path(text)
 
 

@@ -30,6 +30,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.entry_failures import hidden_failure_problem
 from agent.service.jobs.job_validation import placed
 from agent.service.jobs.kept_moves import move_problem
+from agent.service.jobs.kept_takeovers import takeover_findings
 from agent.service.schedules.terms import followed_key
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
@@ -72,6 +73,7 @@ class LinkedJobs:
             moves = row is not None and row.namespace != namespace and (project, name) in jobs.checked
             if row and moves and (problem := await move_problem(self._catalog.file_store, project, name, row)):
                 found.append(Finding(name, problem))
+        found += await takeover_findings(self._catalog, project, [blob.job for blob in blobs], namespaces, deleted)
         hidden = ((blob.job.name, hidden_failure_problem(table, project, blob.job)) for blob in blobs)
         return self._placed([*found, *(Finding(name, problem) for name, problem in hidden if problem)])
 

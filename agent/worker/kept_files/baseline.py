@@ -55,13 +55,13 @@ class Baseline:
 
     @cached_property
     def originals(self) -> Mapping[str, Member]:
-        """The deployed and kept files that the task started with."""
+        """The deployed and kept files that the task started with, except those in a `.git`, which a query rewrites."""
         if not self.kept:
             return self.deployed
         replaced = self.deleted | self.present.keys()
         found = {path: member for path, member in self.deployed.items() if path not in replaced}
         for path, entry in self.present.items():
-            if entry.kind is Kind.FILE:
+            if entry.kind is Kind.FILE and ".git" not in path.split("/"):
                 found[path] = Member(path=path, size=entry.size, digest=entry.content, executable=False)
         return found
 

@@ -28,7 +28,7 @@ from agent.file_store.manifest import (
     largest,
     share_of_limits,
 )
-from agent.jobspec.keep import covers, parents
+from agent.jobspec.keep import covers, is_never_kept, parents
 from agent.util.files import closing_fd, open_if
 from agent.worker.folder_changes import Folder, by_folder
 from agent.worker.kept_files.baseline import Baseline
@@ -86,7 +86,7 @@ def _is_as_deployed(base: Baseline, path: str, now: Entry) -> bool:
 
 def _is_ignored(base: Baseline, path: str) -> bool:
     """Return whether a path is neither saved nor recorded as deleted."""
-    is_deployed_scratch = path not in base.kept and any(map(has_disposable_name, path.split("/")))
+    is_deployed_scratch = path not in base.kept and any(map(is_never_kept, path.split("/")))
     return path in base.assets or is_deployed_scratch
 
 
@@ -114,7 +114,7 @@ def _children(base: Baseline, prefix: str) -> Iterator[tuple[str, Entry]]:
         with base.folder.opened(prefix.split("/")[:-1]) as folder, os.scandir(folder) as children:
             for child in children:
                 path = prefix + child.name
-                if is_disposable(child) or _is_ignored(base, path) or (not prefix and base.folder.is_own(path)):
+                if _is_scratch(child) or _is_ignored(base, path) or (not prefix and base.folder.is_own(path)):
                     continue
                 status = child.stat(follow_symlinks=False)
                 if stat.S_ISREG(status.st_mode):
@@ -122,9 +122,27 @@ def _children(base: Baseline, prefix: str) -> Iterator[tuple[str, Entry]]:
                 elif stat.S_ISDIR(status.st_mode):
                     yield path, Entry(Kind.FOLDER, status.st_mode & 0o777)
                 elif stat.S_ISLNK(status.st_mode):
-                    yield path, Entry(Kind.LINK, content=os.readlink(child.name, dir_fd=folder))
+                    yield (
+                        path,
+                        Entry(Kind.LINK, content=_target(base.folder, prefix, os.readlink(child.name, dir_fd=folder))),
+                    )
     except OSError as error:
         raise _unreadable(prefix or "its working directory", error) from error
+
+
+def _is_scratch(child: os.DirEntry[str]) -> bool:
+    """Return whether a file or folder is never saved, because of its name or because it is an empty WAL."""
+    return is_never_kept(child.name) if has_disposable_name(child.name) else is_disposable(child)
+
+
+def _target(folder: Folder, prefix: str, target: str) -> str:
+    """Return a link's target. One in the working directory becomes relative, because the next task gets another."""
+    if os.path.isabs(target):  # noqa: PTH117
+        written = "/".join((folder.root, *folder.below))
+        for top in (written, os.path.realpath(written)):
+            if f"{target}/".startswith(f"{top}/"):
+                return "../" * prefix.count("/") + (target.removeprefix(top).lstrip("/") or ".")
+    return target
 
 
 def _hashed(folder: Folder, outline: Files) -> Iterator[tuple[str, Entry]]:
