@@ -24,7 +24,7 @@ OTHERS_ARE_LEFT: Final = (
 )
 NOT_RETRIED: Final = "It is not retried until then, because a retry could repeat its work."
 _FILES_COMMAND: Final = re.compile(r"`prime files (get|put|rm)")
-_DATED: Final = re.compile(r"\d{4}[-_]?\d\d")  # also matches a Unix time
+_DATED: Final = re.compile(r"\d{4}[-_]?\d\d|(?<![^/])20\d\d(?![^/])")  # also matches a Unix time
 _PLAIN_IN_YAML: Final = re.compile(r"[\w.][\w./-]*", re.ASCII)
 
 
@@ -45,9 +45,9 @@ def keep_line(entries: Collection[str], more: Collection[str]) -> str:
 
 
 def _lasting(path: str) -> str:
-    """Return a path, or its folder if its name has a date, because the next run will then write another one."""
-    folder, name = posixpath.split(path)
-    return (folder or WHOLE_PROJECT) if _DATED.search(name) else path
+    """Return a path, or the folder above its first date or year, because later runs will write to other ones."""
+    date = _DATED.search(path)
+    return (posixpath.dirname(path[: date.end()]) or WHOLE_PROJECT) if date else path
 
 
 def _yaml(path: str) -> str:
