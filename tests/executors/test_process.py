@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import pwd
 import resource
 import shutil
 import signal
@@ -87,7 +88,8 @@ class TestTheTask:
             spec = replace(processes.spec(""), command=("env",), environment={"A": "b", "JOB_DIR": "/data"})
             await run(executor, spec)
             seen = dict(line.split("=", 1) for line in (await output(executor, spec)).splitlines())
-            assert set(seen) == {"A", "JOB_DIR", "PATH", "HOME", "LANG"}
+            assert set(seen) == {"A", "JOB_DIR", "PATH", "HOME", "LANG", "USER", "LOGNAME"}
+            assert seen["USER"] == seen["LOGNAME"] == pwd.getpwuid(os.geteuid()).pw_name
             assert seen["JOB_DIR"] == str(spec.directory)
             spec = replace(processes.spec(""), command=("pwd",))
             await run(executor, spec)
