@@ -10,7 +10,7 @@ import hashlib
 import json
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from agent.util.text import listed
@@ -49,6 +49,8 @@ _AS_DEFAULT: Final = (
     ),  # password=getenv("W", "a")
     re.compile(rf"""(?i)\$\{{\w*{_NAME}:?[-=]["']?(?P<value>[^\s"'}}]{{1,500}})"""),  # ${PGPASSWORD:-sesame}
 )
+# Its body follows on the next line, or after `\n` in a string, as in a service account's JSON file.
+_PRIVATE_KEY: Final = re.compile(r"-----BEGIN (?!ENCRYPTED)[A-Z ]*PRIVATE KEY-----(?:\s|\\[rn])+([A-Za-z0-9+/]{40})")
 _CLUE: Final = re.compile(r"://|pass|pwd|secret|_key|token|identified")  # spares most lines the other patterns
 
 _COMPUTED: Final = re.compile(r"^[$@<*\[`]|\{|%[s(]|^\+.*\+$")  # `${PW}`, `{pw}`, `<password>`, `%s`, `"+pw+"`
@@ -76,25 +78,43 @@ class Finding(NamedTuple):
 def find_passwords(file: str, content: bytes) -> list[Finding]:
     """Return the lines of a file that seem to have a password."""
     patterns = _patterns_for(file)
-    return _find(file, content, lambda line: _has_password(line, patterns) or _has_real_default(line))
+    text = _searched_text(file, content)
+    key_lines = set(_key_lines(text))
+    return _find(file, text, lambda line: _has_password(line, patterns) or _has_real_default(line), key_lines)
 
 
 def default_places(file: str, content: bytes) -> list[str]:
     """Return the lines where a password has a default that passes the check, because it looks like one for laptops."""
-    findings = _find(file, content, lambda line: any(map(_is_for_development, _values(line, _AS_DEFAULT))))
+    text = _searched_text(file, content)
+    findings = _find(file, text, lambda line: any(map(_is_for_development, _values(line, _AS_DEFAULT))))
     return [finding.place for finding in findings]
 
 
-def _find(file: str, content: bytes, is_suspicious: Callable[[str], bool]) -> list[Finding]:
+def _key_lines(text: str) -> Iterator[int]:
+    """Yield the number of each line at which a private key's body starts."""
+    number, position = 1, 0
+    for key in _PRIVATE_KEY.finditer(text):
+        number += text.count("\n", position, key.start(1))
+        position = key.start(1)
+        yield number
+
+
+def _searched_text(file: str, content: bytes) -> str:
+    """Return a file's text, or "" if such files are not searched."""
     is_installed = "dbt_packages" in file.split("/")  # such packages have profiles for their own tests
     if is_installed or file.endswith(DATA) or b"\0" in content:
-        return []
+        return ""
+    return content.decode("utf-8-sig", errors="replace")
+
+
+def _find(file: str, text: str, is_suspicious: Callable[[str], bool], key_lines: Container[int] = ()) -> list[Finding]:
+    """Return the suspicious lines, and those at which a private key's body starts, unless they are exempt."""
     findings = []
-    for number, line in enumerate(content.decode("utf-8-sig", errors="replace").split("\n"), start=1):
+    for number, line in enumerate(text.split("\n"), start=1):
         lowered = line.lower()
-        if EXEMPTION in lowered or not _CLUE.search(lowered):
+        if EXEMPTION in lowered:
             continue
-        if is_suspicious(line):
+        if number in key_lines or (_CLUE.search(lowered) and is_suspicious(line)):
             digest = hashlib.sha256(line.strip().encode()).hexdigest()[:DIGEST_LENGTH]
             findings.append(Finding(f"{file}:{number}", f"{file}#{digest}"))
     return findings

@@ -24,6 +24,25 @@ def password_places(file, content):
     return [finding.place for finding in find_passwords(file, content)]
 
 
+KEY_BODY = "MIIEvQ0+" * 8
+
+
+@pytest.mark.parametrize(
+    ("text", "places"),
+    [
+        (json.dumps({"private_key": f"-----BEGIN PRIVATE KEY-----\n{KEY_BODY}\n"}, indent=2), ["key:2"]),
+        (f"-----BEGIN OPENSSH PRIVATE KEY-----\r\n{KEY_BODY}\r\n{KEY_BODY}\r\n", ["key:2"]),
+        (f'KEY = "-----BEGIN RSA PRIVATE KEY-----\\n{KEY_BODY}"  # not a secret', []),
+        (f"-----BEGIN ENCRYPTED PRIVATE KEY-----\n{KEY_BODY}\n", []),
+        (f"-----BEGIN CERTIFICATE-----\n{KEY_BODY}\n", []),
+        ('{"private_key": "-----BEGIN PRIVATE KEY-----\\nYOUR_KEY\\n-----END PRIVATE KEY-----"}', []),
+        ('if text.startswith("-----BEGIN PRIVATE KEY-----"):', []),
+    ],
+)
+def test_an_unencrypted_private_key_counts_as_a_password(text, places):
+    assert password_places("key", text.encode()) == places
+
+
 @pytest.mark.parametrize(
     ("file", "line"),
     [
