@@ -81,6 +81,7 @@ REJECTING: Final = frozenset(
         Check.UNORDERED_STEPS,
         Check.UNSENT_DOTENV,
         Check.UNSENT_FILE,
+        Check.NEW_FILES,
         Check.EMPTY_WINDOW,
         Check.LOST_BRACES,
     }

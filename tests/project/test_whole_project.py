@@ -161,6 +161,27 @@ def test_a_job_without_files_gets_the_project_if_it_reads_any(
     assert problems(tmp_path) == []
 
 
+@pytest.mark.parametrize(
+    ("command", "gets_project"),
+    [
+        ("python -m src.main --run-once", True),
+        ("python3.15 -u -m etl", True),
+        ("python -m main", False),  # installed from src/
+        ("python -m pip --version", False),
+    ],
+)
+def test_a_command_gets_the_project_that_has_its_module(tmp_path: Path, command: str, gets_project: bool) -> None:
+    modules = {"src/main.py", "etl/__main__.py"}
+    project(tmp_path, dict.fromkeys(modules, ""), load={"run": command})
+    assert (sent(tmp_path)[1], problems(tmp_path)) == (modules if gets_project else set(), [])
+
+
+def test_a_script_that_imports_from_src_needs_that_folder(tmp_path: Path) -> None:
+    scripts = {"main.py": "from src.load import load\n", "src/load.py": ""}
+    project(tmp_path, scripts, load={"run": "python main.py", "files": ["main.py"]})
+    assert [(one.check, "src/load.py" in one.message) for one in problems(tmp_path)] == [("unsent_file", True)]
+
+
 def test_a_python_task_gets_the_project_that_has_its_script(tmp_path: Path) -> None:
     project(tmp_path, {"scripts/load.py": ""}, load={"task": {"name": "python", "config": {"FILE": "scripts/load.py"}}})
     assert (sent(tmp_path)[1], problems(tmp_path)) == ({"scripts/load.py"}, [])

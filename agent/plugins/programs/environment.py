@@ -306,11 +306,13 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
         )
     variables = build_variables(settings, cache, folder, locked="--locked" in request.install)
 
-    def run_uv(*arguments: str, failure: str) -> None:
+    def run_uv(*arguments: str, failure: str, advice: str = "") -> None:
         if subprocess.run((uv, *arguments), env=variables, check=False).returncode:
             free = _free_bytes(cache)
             full = f"the disk of {cache} has only {free >> 20} MiB free; make room, or change the setting python-cache"
-            raise _BuildError(f"{failure}; uv gives the reason above{f', and {full}' if free < _ROOM_BYTES else ''}")
+            raise _BuildError(
+                f"{failure}; uv gives the reason above{f', and {full}' if free < _ROOM_BYTES else advice}"
+            )
 
     _remove(folder)
     with _locked(cache / "downloads.use", fcntl.LOCK_SH):
@@ -322,8 +324,10 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
             # environment, because a file with settings could name another.
             own = folder / "bin" / "python"
             target = ("--python", str(own.resolve() if request.install[0] == "sync" else own))
+            failure = f"the packages of {request.source} cannot be installed"
+            advice = '. If they need another Python version, name it in PYTHON, as in `env: {PYTHON: "3.13"}`'
             with _reporting_new_files(), _set_aside(request.leftovers):
-                run_uv(*request.install, *target, failure=f"the packages of {request.source} cannot be installed")
+                run_uv(*request.install, *target, failure=failure, advice=advice)
     for packages in folder.glob("lib/*/site-packages"):
         (packages / "prime-sources.pth").write_text(_ADD_SOURCES)
     if CACHE in settings:

@@ -11,6 +11,7 @@ from agent.project.checks.python_syntax import syntax_problems
 from agent.project.checks.task_inputs import input_warnings
 from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
 from agent.project.checks.unsent_files import unsent_file_problems
+from agent.project.checks.workdir_records import workdir_record_problems
 from agent.project.folder import Folder, FolderJob
 from agent.project.job_bundles import packing_problems, with_models
 
@@ -35,5 +36,6 @@ def check_on_disk(folder: Folder, job: FolderJob, *, elsewhere: bool) -> OnDisk:
     problems += input_warnings(folder, job, parsed)
     problems += unsent_dotenv_warnings(folder, job, parsed)
     problems += unsent_file_problems(folder, job, parsed)
+    problems += workdir_record_problems(folder, job, parsed)
     problems += syntax_problems(folder, job, parsed.draft, elsewhere=elsewhere)
     return OnDisk(job, review(parsed.draft, problems))

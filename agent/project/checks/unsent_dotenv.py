@@ -21,6 +21,7 @@ from agent.project.folder import Folder, FolderJob
 from agent.project.sent_files import Packed, Packer
 from agent.util.text import listed
 
+_NAMED_MAX: Final = 50  # the user must list each one
 _ASSIGNMENT: Final = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)[ \t]*=")
 _LOADS_DOTENV: Final = re.compile(r"(?<![\w)\]])\.env\b|dotenv")
 
@@ -41,7 +42,7 @@ def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
     warnings = []
     for name, path in files.items():
         if missing := [variable for variable in _variables_in(path) if variable in unset]:
-            message = f"{name} is never uploaded, so the job's scripts will run without {listed(missing)}"
+            message = f"{name} is never uploaded, so the job's scripts will run without {listed(missing, _NAMED_MAX)}"
             hint = f"set the values in `env`, or run `prime secret import {name}` and list the names in `secrets`"
             warning = warning_of(Check.UNSENT_DOTENV, "files", message, hint)
             warnings.append(relocate(warning, job.file.path, parsed.positions))

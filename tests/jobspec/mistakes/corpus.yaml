@@ -417,6 +417,9 @@ data that is left out: {run: "cat data/*.csv", files: {a.txt: ""}, unlisted: {da
 a variable of a dotenv file:
   {run: '. ./.env; load "$ZONE"', files: {a.txt: ""}, unlisted: {.env: ZONE=eu}, errors: [unsent_dotenv]}
 
+# new_files
+a record in a shared folder: {run: "grep -q 7 seen.txt || echo 7 >> seen.txt", job: {workdir: shared}, errors: [new_files]}
+
 # wrong_folder
 relative outputs: {run: "echo '{}' > out/outputs.json", errors: [wrong_folder]}
 relative outputs in a new folder: {run: 'mkdir -p out; report --json=./out/outputs.json', errors: [wrong_folder]}

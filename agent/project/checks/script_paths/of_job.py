@@ -30,8 +30,17 @@ _parsed = lru_cache(maxsize=128)(parsed_python)  # many jobs share their scripts
 
 def paths_used_by(code: JobCode, archives: Sequence[bytes]) -> PathUses:
     """Return the paths in a job's shell and Python code. Containers are skipped, because an image has its own files."""
+    return paths_used_in(script_instances(code.job), code, archives)
+
+
+def script_instances(job: JobSpec) -> list[TaskSpec | HookSpec]:
+    """Return a job's shell and Python tasks, steps and hooks."""
+    return [one for _place, one in written_instances(job) if one.name in SCRIPT_PLUGINS]
+
+
+def paths_used_in(instances: Sequence[TaskSpec | HookSpec], code: JobCode, archives: Sequence[bytes]) -> PathUses:
+    """Return the paths in the code of some of a job's instances."""
     uses = PathUses()
-    instances = [one for _place, one in written_instances(code.job) if one.name in SCRIPT_PLUGINS]
     for instance in instances:
         _add_instance(uses, code, instance, {})
     if archives and (settings := settings_read_by(uses, archives)):  # the first pass found the config files
@@ -82,9 +91,14 @@ def _with_defaults(template: str, job: JobSpec) -> str:
 
 
 def _modules_beside(part: Part) -> Iterator[str]:
-    """Yield the modules that Python would find in a script's own folder. Those in `src` are usually installed."""
-    folder = posixpath.dirname(part.file)
-    return (path for path in part.imports if (path.startswith(f"{folder}/") if folder else not path.startswith("src/")))
+    """Yield the modules that Python would find in a script's own folder.
+
+    Those in `src` are usually installed, unless the script names `src` itself, as in `python -m src.main`.
+    """
+    if folder := posixpath.dirname(part.file):
+        return (path for path in part.imports if path.startswith(f"{folder}/"))
+    imports_src = "src.py" in part.imports
+    return (path for path in part.imports if imports_src or not path.startswith("src/"))
 
 
 def _statements(file: str, text: str, reached: Collection[str]) -> Iterator[ast.stmt]:

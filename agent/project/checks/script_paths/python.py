@@ -10,7 +10,7 @@ from itertools import islice, product
 from typing import Final
 
 from agent.project.checks.script_paths.shell import add_shell_paths
-from agent.project.checks.script_paths.uses import UNKNOWN, PathUses, Use, is_relative, looks_like_path
+from agent.project.checks.script_paths.uses import UNKNOWN, Need, PathUses, Use, is_relative, looks_like_path
 
 _Values = tuple[str, ...]
 """The texts that an expression can have."""
@@ -81,13 +81,13 @@ def _add_call(uses: PathUses, code: _Code, scope: str, call: ast.Call) -> None:
     elif _WRITES.fullmatch(name) or any(re.fullmatch(r"[wax][bt+]*", mode) for mode in paths):
         uses.add(paths, Use.WRITES)
         if any(re.fullmatch(r"a[bt+]*", mode) for mode in paths):
-            uses.need_earlier(paths)
+            uses.need_earlier(paths, Need.APPENDS)
         else:
             uses.replace(paths)
     else:
         uses.add(path for path in paths if name in _TAKES_PATHS or looks_like_path(path))
         if name in _TESTS or _OPENS.fullmatch(name):
-            uses.need_earlier(paths)
+            uses.need_earlier(paths, Need.TESTS if name in _TESTS else Need.OPENS)
 
 
 def _runs_a_shell(call: ast.Call) -> bool:

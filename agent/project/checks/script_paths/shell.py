@@ -9,7 +9,7 @@ from typing import Final
 
 from agent.jobspec.shell.parser import parse
 from agent.jobspec.shell.syntax import Command, Node, Subshell, Substitution, Word, children
-from agent.project.checks.script_paths.uses import UNKNOWN, PathUses, Use, is_relative, looks_like_path
+from agent.project.checks.script_paths.uses import UNKNOWN, Need, PathUses, Use, is_relative, looks_like_path
 
 _OWN_FOLDER: Final = re.compile(r"\$\{(?:0|BASH_SOURCE[^%}]*)%/\*\}|\$\{?PWD\b\}?|\$\{?JOB_DIR\}?/in\b")
 _VARIABLE: Final = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?[-=]([^}]*)|[^}]*)\})")
@@ -20,10 +20,10 @@ _WORD_MAX: Final = 1024
 _PRINTS_OWN_FOLDER: Final = frozenset({"dirname", "cd", "pwd", "realpath", "readlink"})
 _BEFORE_PROGRAM: Final = frozenset({"exec", "time", "export", "local", "readonly", "declare", "env"})
 _IGNORES_PATHS: Final = frozenset({"echo", "printf", "git", "case"})
-_WRITES_ALL: Final = frozenset({"touch", "tee"})
 _WRITES_LAST: Final = frozenset({"cp", "mv", "ln", "rsync", "scp"})
 _LISTS: Final = frozenset({"find", "ls"})
-_TAKES_PATHS: Final = frozenset({"cat", "[", "[[", "test"})
+_TESTS: Final = frozenset({"[", "[[", "test"})
+_TAKES_PATHS: Final = _TESTS | {"cat"}
 _OPENS_FILES: Final = (
     frozenset({"grep", "head", "tail", "wc", "sort", "comm", "diff", "cmp", "jq", ".", "source"}) | _TAKES_PATHS
 )
@@ -69,9 +69,9 @@ class _Script:
             target = [_value(redirection.target, self.variables)]
             if redirection.reads_file:
                 uses.add(target)
-                uses.need_earlier(target)
+                uses.need_earlier(target, Need.OPENS)
             elif redirection.writes_file:
-                _add_output(uses, target, appends=redirection.operator.endswith(">>"))
+                _add_output(uses, target, Need.APPENDS if redirection.operator.endswith(">>") else None)
         while words and (words[0] in _BEFORE_PROGRAM or "=" in words[0]):
             if assignment := _ASSIGNMENT.fullmatch(words.pop(0)):
                 self.variables[assignment[1]] = assignment[2]
@@ -97,10 +97,10 @@ class _Script:
         uses.leaves_project |= not (folders and all(map(is_relative, folders)))
 
 
-def _add_output(uses: PathUses, paths: Sequence[str], *, appends: bool = False) -> None:
+def _add_output(uses: PathUses, paths: Sequence[str], need: Need | None = None) -> None:
     uses.add(paths, Use.WRITES)
-    if appends:
-        uses.need_earlier(paths)
+    if need:
+        uses.need_earlier(paths, need)
     else:
         uses.replace(paths)
 
@@ -142,7 +142,7 @@ def _without_output_options(uses: PathUses, words: Sequence[str]) -> list[str]:
 def _add_program(uses: PathUses, program: str, arguments: Sequence[str]) -> None:
     operands = [word for word in arguments if not word.startswith("-")]
     if program in _OPENS_FILES:
-        uses.need_earlier(operands)
+        uses.need_earlier(operands, Need.TESTS if program in _TESTS else Need.OPENS)
     if program == "rm":
         uses.replace(operands, is_removal=True)
     elif program in (".", "source"):
@@ -150,8 +150,10 @@ def _add_program(uses: PathUses, program: str, arguments: Sequence[str]) -> None
         uses.add(operands[:1], Use.SOURCES)
     elif program == "mkdir":
         uses.add(operands, Use.MAKES_FOLDER)
-    elif program in _WRITES_ALL:
-        _add_output(uses, operands, appends=program == "touch" or "-a" in arguments)
+    elif program == "touch":
+        _add_output(uses, operands, Need.TESTS)
+    elif program == "tee":
+        _add_output(uses, operands, Need.APPENDS if "-a" in arguments else None)
     elif program in _WRITES_LAST:
         uses.add(operands[:-1])
         _add_output(uses, operands[-1:])

@@ -29,6 +29,14 @@ class Use(Enum):
     MAKES_FOLDER = auto()
 
 
+class Need(Enum):
+    """How a script depends on a file's earlier content."""
+
+    OPENS = auto()
+    TESTS = auto()  # or touches it, so the file may be missing
+    APPENDS = auto()
+
+
 @dataclass
 class PathUses:
     """The paths in a job's scripts, each relative to the project's folder or to a script's.
@@ -45,6 +53,7 @@ class PathUses:
     leaves_project: bool = False
     has_unpacked: bool = False
     earlier: set[str] = field(default_factory=set)
+    _needs: dict[Need, set[str]] = field(default_factory=lambda: {need: set() for need in Need})
     _replaced: set[str] = field(default_factory=set)
 
     def add(self, paths: Iterable[str], use: Use = Use.READS) -> None:
@@ -58,10 +67,12 @@ class PathUses:
             self.has_unpacked = True
             self.patterns[Use.READS] = {path for path in self.patterns[Use.READS] if path.endswith(_NOT_UNPACKED)}
 
-    def need_earlier(self, paths: Iterable[str]) -> None:
+    def need_earlier(self, paths: Iterable[str], need: Need) -> None:
         """Record that a script opens, tests or appends to some files, which it may have replaced before."""
         if not self.leaves_project:
-            self.earlier |= _patterns(paths) - self._replaced
+            patterns = _patterns(paths) - self._replaced
+            self.earlier |= patterns
+            self._needs[need] |= patterns - self._needs[Need.APPENDS]
 
     def replace(self, paths: Iterable[str], *, is_removal: bool = False) -> None:
         """Record that a script discards the content of some files. One that removes a file only tests it for that."""
@@ -78,6 +89,14 @@ class PathUses:
     def updated(self) -> set[str]:
         """Return the paths that the scripts write, and whose earlier content they read."""
         return self.earlier & self.patterns[Use.READS] & self.patterns[Use.WRITES]
+
+    def records(self) -> set[str]:
+        """Return the paths that look like a record of earlier runs: read before they are written, and optional."""
+        return self.updated() & self._needs[Need.OPENS] & (self._needs[Need.TESTS] | self._needs[Need.APPENDS])
+
+    def names(self, path: str) -> bool:
+        """Return whether the scripts may read or write a path."""
+        return _Tree(self.patterns[Use.READS] | self.patterns[Use.WRITES]).overlaps(path)
 
     def only_written(self) -> list[str]:
         """Return the paths that the scripts write, and never read."""
