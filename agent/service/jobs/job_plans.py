@@ -65,7 +65,7 @@ from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.service.jobs.notes.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.warning_plans import preview_of, with_warnings
-from agent.service.jobs.old_defaults import changes_in
+from agent.service.jobs.old_defaults import changes_in, was_implied
 from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
@@ -311,7 +311,7 @@ class JobPlans:
         for key in sorted({*before, *after}):
             was = before.get(key)
             now = after.get(key)
-            if was == now:
+            if was == now or (now is None and was_implied(old.job, key, was)):
                 continue
             if any(isinstance(value, str) and "\n" in value for value in (was, now)):
                 texts[key] = unified(str(was or ""), str(now or ""), APPLIED, PLANNED)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 from weakref import ref
@@ -10,6 +11,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import JobSpec, WhenDisabled
 from agent.migrations.old_defaults import CHANGES, Change, changes_of, changes_since
 from agent.runtable import levels
 from agent.runtable.indexes import families
@@ -24,6 +26,7 @@ from agent.util.text import listed
 SPECS_MAX: Final = 20_000  # remembered (P12)
 PROJECTS_MAX: Final = 1000
 _READ_AT_ONCE: Final = 500  # specs
+_DISABLED: Final = re.compile(r"dependencies\[\d+\]\.disabled")
 
 Changes = Mapping[str, list[Change]]
 """By job, the new defaults that it would get. It has no entry for a job that would stay the same."""
@@ -108,6 +111,18 @@ def changes_in(scope: Scope, applied: JobBlob) -> list[Change]:
     if applied.job.feeds or not changes_since(applied.job):
         return []
     return [change for change in changes_of(scope.bundle(applied)) if change.concerns(applied)]
+
+
+def was_implied(applied: JobSpec, key: str, value: object) -> bool:
+    """Return whether an earlier release stored this value in jobs that did not set it.
+
+    A plan omits its removal. Where that changes how the job runs, the plan lists the new default instead.
+    """
+    if applied.level:
+        return False
+    if _DISABLED.fullmatch(key):
+        return value == WhenDisabled.MET
+    return key in ("behavior.wait_for_window", "requires_prime")
 
 
 def by_default(changes: Changes) -> list[NewDefaultView]:
