@@ -15,6 +15,7 @@ from urllib.parse import quote, urlencode
 
 import urllib3
 
+from agent import __version__
 from agent.client.connections import Connections, never_sent, pieces, short
 from agent.client.errors import ClientError, Refused, Unreachable
 from agent.client.uploads import FileBody
@@ -28,6 +29,7 @@ T = TypeVar("T")
 ApiPath = str | Sequence[str]
 """A whole path such as `"/readyz"`, or the parts after `/api/v1`, which the client quotes: `("runs", run_id)`."""
 
+USER_AGENT: Final = f"prime/{__version__}"  # agents tell the CLIs of earlier releases by its absence
 READ_S: Final = 60.0
 SLOWEST_COPY_BYTES_S: Final = 1024 * 1024  # between the agents, before they confirm an upload
 SLOW_S: Final = 5.0  # without a response, before the user is notified
@@ -402,7 +404,8 @@ class Client:
         *,
         stream: bool,
     ) -> urllib3.BaseHTTPResponse:
-        sent = {"Content-Type": "application/json", "Prime-User": _ascii(self.user), **headers}
+        sent = {"Content-Type": "application/json", "User-Agent": USER_AGENT, "Prime-User": _ascii(self.user)}
+        sent.update(headers)
         if self.token:
             sent["Authorization"] = f"Bearer {self.token}"
         return self._connections.request(method, url, data, sent, limit_s=self.limit_s, read_s=read_s, stream=stream)

@@ -74,6 +74,7 @@ _MEANINGS: Final = {  # for codes whose messages differ, have variable parts, or
     "invalid_path": "invalid asset or file path",
     "job_elsewhere": "another namespace in the project has a job with this name",
     "keys_exposed": "only admins may change code or secrets while tasks can read an agent's keys",
+    "cli_too_old": "the CLI of an earlier release cannot apply jobs to an upgraded cluster",
     "new_defaults": "jobs from an earlier release would get new defaults; send `accept_defaults`",
     "jobs_changed": "a job in `unchanged`, or its project, has changed; send its files in `specs`",
     "joining": "the agent has not joined a cluster yet",

@@ -31,6 +31,15 @@ import os, prime
 def function():
     print(os.environ["PROJECT"], os.environ["JOB_NAME"], "START_DATE" in os.environ)
 """
+PIPELINE = """\
+import prime
+
+@prime.job(cron="0 2 * * *", start="2026-03-01", schedule={"end_date": "2026-03-03"}, window="1d")
+def load(): ...
+
+@prime.job(after=load)
+def report(): ...
+"""
 
 
 def shell(script, **keys):
@@ -137,7 +146,7 @@ UNAFFECTED = {
 OTHERS = {"function": Case({}, "p function True", instance="python")}
 DAILY = shell("true", schedule={"start_date": "2026-03-01", "end_date": "2026-03-03", "interval": "0 2 * * *"})
 DAILY["task"]["window"] = {"size": "1d"}
-AFFECTED = sorted([*CASES, *OTHERS, "daily", "family", "staged", "versions"])
+AFFECTED = sorted([*CASES, *OTHERS, "daily", "family", "load", "report", "staged", "versions"])
 
 
 def versioned(code):
@@ -199,12 +208,19 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def stored(tmp_path_factory):
+def released(tmp_path_factory):
+    """The prefix that makes a command run 0.30.0."""
+    return Installation(unpack_earlier(tmp_path_factory.mktemp("release"), RELEASE)).prefix()
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory, released):
     """The folder of a site whose 0.30.0 agent was killed, and a run that had failed before."""
     site = Site(tmp_path_factory.mktemp("stored"))
     site.write_settings(REGION="eu")
     site.write("data/a.csv", "1\n")
     site.write("jobs/jobs.py", FUNCTION % sys.executable)
+    site.write("jobs/pipeline_jobs.py", PIPELINE)
     plugin = {"name": "loader", "plugintype": "task", "image": "none", "entrypoint": f"false; echo {NAMES}"}
     site.write("plugins/optimus-plugin-loader.yaml", plugin | {"description": "unquoted ! today's checks reject this"})
     for name, case in (CASES | UNAFFECTED).items():
@@ -218,7 +234,7 @@ def stored(tmp_path_factory):
         "family", shell("echo $JOB_NAME; test $PRIME_ATTEMPT != 1 -o $JOB_NAME = family.eu", partitions=["eu", "us"])
     )
 
-    site.agent.prefix = Installation(unpack_earlier(tmp_path_factory.mktemp("release"), RELEASE)).prefix()
+    site.agent.prefix = released
     site.agent.start()
     try:
         site.apply_as_released("plugin")
@@ -278,7 +294,8 @@ def test_problems_names_the_jobs_without_failing(site):
 
 
 def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
-    (site.folder / "jobs/jobs.py").unlink()
+    for file in site.folder.glob("jobs/*.py"):
+        file.unlink()
     accepted = {"continues", "secret", "asset", "padded", "daily", *UNAFFECTED}  # today's checks reject most others
     for folder in (site.folder / "jobs").iterdir():
         if folder.name not in accepted:
@@ -300,11 +317,27 @@ def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
     assert client.get(path("projects", "p"))["variables"] == {"REGION": "eu"} | PADDED
     assert site.prime("job", "apply", "jobs/optimus").code == 0
 
-    assert site.prime("job", "apply", "--accept-defaults").code == 0
+    assert site.prime("job", "apply", "--accept-defaults", "--leave", "report").code == 0
     assert plans.keys().isdisjoint(old_defaults(site))
     assert site.output(site.start_run("continues"))[0] == "failed"
     assert [job["job"] for job in client.get(path("projects", "p", "old-code"))["jobs"]] == ["p/versions"]
-    assert site.prime("job", "apply", "--force").code == 0
+    assert site.prime("job", "apply", "--force", "--leave", "report").code == 0
+
+
+def test_the_first_plan_shows_no_edits_in_untouched_jobs(site):
+    answer = site.prime("job", "plan", "jobs/pipeline_jobs.py", "--python", sys.executable, "-o", "json")
+    assert {job["name"]: job["changes"] for job in json.loads(answer.out)["jobs"]} == {"load": [], "report": []}
+
+
+def test_an_old_cli_cannot_replace_a_job_that_has_the_new_defaults(site, released):
+    assert site.prime("job", "apply", "jobs/daily", "--accept-defaults").code == 0
+    route = path("projects", "p", "jobs", "daily")
+    before = site.agent.client().get(route)["spec"]
+    site.write_job("daily", versioned("edited"))
+    command = [*released, *PROGRAM, "--host", site.agent.url, "job", "apply", "jobs/daily"]
+    done = subprocess.run(command, cwd=site.folder, capture_output=True, text=True, check=False)
+    assert (done.returncode, "cli_too_old" in done.stderr) == (4, True)
+    assert site.agent.client().get(route)["spec"] == before
 
 
 def test_a_repair_under_new_code_and_after_a_teardown_keeps_the_folder_and_the_steps(site):

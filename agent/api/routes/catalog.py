@@ -14,6 +14,7 @@ from agent.api import views
 from agent.api.schemas import catalog_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
+from agent.api.server.old_cli import refuse_old_cli
 from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Routes, Within, catch_up, context_of
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
@@ -267,6 +268,7 @@ async def _jobs(request: web.Request, namespace: str | None, only: Container[Job
 @ROUTES.add("POST", f"{_N}/jobs", "applyJobs", Role.USER, Within.NAMESPACE, **_WITH_JOBS)
 async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView:
     """Apply jobs atomically."""
+    refuse_old_cli(request)
     service = context_of(request).service
     files = await asyncio.to_thread(list, map(job_file, sent.specs))
     if sent.unchanged:  # no command may follow, so nothing else would reveal that this agent is behind
