@@ -50,7 +50,6 @@ from agent.migrations.old_warehouses import (
     may_select_nothing,
     with_ambiguous_percent,
 )
-from prime._contract import ANNOTATED
 
 _CONVERTED_ITEM: Final = re.compile(r'\{\{ "\[.*(\\u007b|\.0\b|\b(True|TRUE|False|FALSE)\b)')
 """A `for_each` list that was stored as JSON, with a template, a number such as 4.0, or a boolean as a string."""
@@ -155,7 +154,7 @@ def _is_incremental_script(bundle: Bundle) -> bool:
 def _has_datetime_default(bundle: Bundle) -> bool:
     job = bundle.job
     names = (name for name, param in job.params.items() if param.type is ParamType.DATETIME and param.default)
-    return any(has_argument(job, {"param": ANNOTATED}, name) for name in names)
+    return any(has_argument(job, {"param": "datetime"}, name) for name in names)
 
 
 def _gets_a_zone(bundle: Bundle) -> bool:
@@ -299,7 +298,7 @@ _OF_LEVEL_27: Final = (
     Change(
         "window_in_schedule_zone",
         "the window and its dates use the schedule's time zone instead of UTC",
-        "set `location: UTC` in the window",
+        "set `location: UTC` in the window, or `task: {window: {location: UTC}}` beside `window: incremental`",
         _gets_a_zone,
     ),
     Change(

@@ -16,7 +16,7 @@ from agent.jobspec.render.compile import compile_instance
 from agent.jobspec.render.launch import attempt_environment
 from agent.migrations.blobs import load_bundle, load_job
 from agent.migrations.old_defaults import changes_of, spelled_out
-from prime._contract import ANNOTATED, CALL, DAG_ROLE, VALUES, call_text
+from prime._contract import CALL, DAG_ROLE, VALUES, call_text
 from tests.migrations.jobs import SQL, parsed, stored
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
@@ -183,7 +183,7 @@ def test_a_function_gets_converted_arguments_at_its_next_apply(source, names):
 
 
 def test_a_datetime_default_changes_for_a_job_with_an_edition_too():
-    config = {CALL: call_text("jobs:load", "", [("since", json.dumps({"param": ANNOTATED}))]), VALUES: "{}"}
+    config = {CALL: call_text("jobs:load", "", [("since", json.dumps({"param": "datetime"}))]), VALUES: "{}"}
     params = {"since": {"type": "datetime", "default": "2026-01-01T00:00:00Z"}}
     keys = {"task": {"name": "python", "config": config}, "params": params}
     assert changed(stored(keys, lacking=("level",))) == {"own_datetime_defaults"}
