@@ -140,7 +140,8 @@ class Client:
 
         Args:
             at: the run's logical time, including a time zone. Default: now. A future one needs `start_at`.
-            start_at: when the run starts: a time with a time zone, up to 31 days ahead, or "now".
+            start_at: when the run starts: a time with a time zone, up to 31 days ahead, "now", or a delay such as
+                "+90m". With `key`, use a delay instead of adding one to the current time, which changes in a retry.
             params: each `prime.File` among them is uploaded first, which can raise OSError.
             params_from: the id of an earlier run of the job, which supplies the params and files that `params` lacks.
             key: an idempotency key. The same key returns the same run, even across processes (P2).

@@ -1205,6 +1205,9 @@ class LastRunView(TypedDict, closed=True):
 class LaterRunView(TypedDict, closed=True):
     id: str
     start_at: str
+    params: dict[str, Any] | None
+    params_omitted: list[str]
+    original_names: dict[str, str]
 
 class LeaseTermsView(TypedDict, closed=True):
     ttl: float

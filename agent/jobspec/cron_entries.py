@@ -51,6 +51,13 @@ def entry_at(job: JobSpec, at: datetime) -> CronEntry | None:
     return due[0] if due and all(values_of(job, one) == values_of(job, due[0]) for one in due) else None
 
 
+def given_at(job: JobSpec, at: datetime | None) -> dict[str, object]:
+    """Return the params that a request for an entry's scheduled time gives, unless it sets them itself."""
+    entry = None if at is None else entry_at(job, at)
+    values = {} if entry is None else own_values(job, entry)
+    return {name: params.as_given(job.params[name], value) for name, value in values.items()}
+
+
 def entries_within(job: JobSpec, first: datetime, last: datetime) -> list[CronEntry]:
     """Return the entries that are due from one time to another."""
     schedule = job.schedule

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from agent.client.uploads import problem_of
 from agent.jobspec import state
 from agent.jobspec.bundle import Place, approvals_of, names_of, with_upper_case
+from agent.jobspec.cron_entries import given_at
 from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.given import INPUT
@@ -46,7 +47,8 @@ class CaseChecks:
     def _values(self, case: Case, job: IndexedJob) -> Iterator[Problem]:
         values = case.with_
         declared = job.spec.params
-        _made, wrong = params.values(declared, {**values.params, **local_values(self._index, case)}, names_option=False)
+        given = {**given_at(job.spec, case.at), **values.params, **local_values(self._index, case)}
+        _made, wrong = params.values(declared, given, names_option=False)
         for name, path in files_of(self._index, case).items():
             is_written_by_test = in_folder(values.params[name], "") != values.params[name]
             if not is_written_by_test and (problem := problem_of(path)):

@@ -12,6 +12,7 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle, before, plan, with_upper_case
 from agent.jobspec.checks.job_checks import relocate
+from agent.jobspec.cron_entries import given_at
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files import params
@@ -46,7 +47,7 @@ def bundle_for(index: JobIndex, case: Case, folder: str) -> Bundle:
     Raises SpecError, and PluginError for an unknown plugin.
     """
     job = index.job(case.job)
-    given = {name: in_folder(text, folder) for name, text in case.with_.params.items()}
+    given = given_at(job.spec, case.at) | {name: in_folder(text, folder) for name, text in case.with_.params.items()}
     values, _wrong = params.values(job.spec.params, {**given, **local_values(index, case, folder)})
     changes = {name: in_folder(text, folder) for name, text in case.with_.config.items()}
     spec = with_config(index.with_ticks(job.spec), changes)

@@ -271,7 +271,9 @@ def test_a_failed_run_is_repeated_with_the_mended_job_or_marked_by_hand(applied:
     new = done.out.split()[0]
     assert applied("run", "wait", new).code == 0
     assert f"in place of run {failed}" in applied("run", "show", new).out
-    changed = applied("run", "retry", failed, "--latest", "--config", "SCRIPT=exit 4", "-o", "json").json()["run"]["id"]
+    assert "run_replaced" in applied("run", "retry", failed, "--latest").err
+    again = applied("run", "retry", new, "--all", "--latest", "--config", "SCRIPT=exit 4", "-o", "json")
+    changed = again.json()["run"]["id"]
     assert applied("run", "wait", changed).code == 1
     assert applied("run", "retry", failed, "--param", "a=1").code == 2
     assert applied("run", "retry", failed, "--latest", "--downstream").code == 4  # a manual run has nothing below it

@@ -37,7 +37,7 @@ def start(text: str, job_zone: str) -> str:
 @pytest.mark.parametrize(
     ("text", "job_zone", "own_zone", "expected"),
     [
-        ("+90m", BERLIN, "UTC", "2026-03-27T13:30:20Z"),
+        ("+90m", BERLIN, "UTC", "+1h30m"),
         ("2026-03-28T23:00:00+09:00", BERLIN, "UTC", "2026-03-28T14:00:00Z"),
         ("2026-03-28 23:00", BERLIN, BERLIN, "2026-03-28T22:00:00Z"),
         ("2026-03-29 23:00", BERLIN, "Europe/Paris", "2026-03-29T21:00:00Z"),
@@ -48,7 +48,9 @@ def start(text: str, job_zone: str) -> str:
         ("06:00 UTC", BERLIN, "Asia/Tokyo", "2026-03-28T06:00:00Z"),
     ],
 )
-def test_a_clear_time_is_sent_in_utc(host_zone, text: str, job_zone: str, own_zone: str, expected: str) -> None:
+def test_a_clear_time_is_sent_in_utc_and_a_delay_as_it_is(
+    host_zone, text: str, job_zone: str, own_zone: str, expected: str
+) -> None:
     host_zone(own_zone)
     assert start(text, job_zone) == expected
 
@@ -83,9 +85,17 @@ def test_a_future_at_alone_is_rejected_and_a_later_start_waits(ask: Prime, appli
     assert ask(*future, "--start-at", "now", "--wait").code == 0
     assert ask("job", "run", "greet", "--day", "today", "--wait").code == 0
 
-    later = ask("job", "run", "reload", "--start-at", "+2h")
+    later = ask("job", "run", "reload", "--start-at", "+2h", "--request-id", "tonight")
+    assert ask("job", "run", "reload", "--start-at", "+120m", "--request-id", "tonight").out == later.out
     assert "in 2h, with the code that is applied now" in later.err
     assert "waits for its start time" in ask("run", "show", later.out.strip()).out
     assert ask("run", "cancel", "reload").code == 0
     for other in (["reload", "--local"], ["-f", "jobs/reload/job.yaml"]):
         assert ask("job", "run", *other, "--start-at", "+2h").code == 2
+
+
+@pytest.mark.parametrize(("at", "school"), [("12:00", "north"), ("12:01", "all")])
+def test_compiling_for_an_entrys_time_uses_its_params(ask: Prime, folder, at: str, school: str) -> None:
+    keys = "params: {school: {default: all}}\ncron: [{cron: 0 12 * * *, params: {school: north}}]\n"
+    shell_job(folder, "grades", "echo loading {{ .params.school }}", keys)
+    assert f"loading {school}" in ask("job", "compile", "grades", "--at", f"2026-03-01T{at}:00Z").out

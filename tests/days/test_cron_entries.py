@@ -73,15 +73,17 @@ def story(play):
 
 
 @story
-async def test_each_run_has_its_entrys_params_and_a_manual_run_has_none(schools):
+async def test_each_run_has_its_entrys_params_and_so_has_a_manual_run_for_its_time(schools):
     assert await schools.deploy(cron=["0 15 * * *", SOUTH, NORTH]) == []
     ticks = await schools.api("listTicks", {"next": 3}, job="load")
     assert ticks["next_params"] == [SOUTH["params"], NORTH["params"], {}]
     await schools.until(NOON + 4)
-    await schools.api("submitRun", {"scheduled_at": text_of(NOON + 1)}, job="load")
+    assert [run["params"] for run in await schools.api.runs(job="load")] == [{}, NORTH["params"], SOUTH["params"]]
+    for hour, params in ((1, {}), (2, {"school": "east"}), (2.5, {})):
+        done = await schools.api("submitRun", {"scheduled_at": text_of(NOON + hour), "params": params}, job="load")
+        assert "replay" not in str(done["notes"])
     await schools.until(NOON + 5)
-    assert schools.loads == [("south", 1), ("north", 2), ("all", 3), ("all", 1)]
-    assert [run["params"] for run in await schools.api.runs(job="load")] == [{}, {}, NORTH["params"], SOUTH["params"]]
+    assert schools.loads == [("south", 1), ("north", 2), ("all", 3), ("south", 1), ("east", 2), ("all", 2.5)]
     assert await schools.problems() == (0, 0)
 
 

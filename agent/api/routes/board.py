@@ -11,7 +11,7 @@ from agent.api import views
 from agent.api.schemas import board_schema as b
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Routes, Within, context_of
-from agent.days.board.job_board import JobRow, JobState, seconds_of
+from agent.days.board.job_board import JobRow, JobState, LaterRun, seconds_of
 from agent.days.board.job_code import JobCode, code_of
 from agent.days.board.job_search import JobFilter, RecentRunView, Traits
 from agent.days.board.overview import FailedJob, Step
@@ -177,9 +177,11 @@ async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnsw
     page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
     now_ms = context.service.context.now_ms()
     table = context.service.context.replica.table
+    later = (table.rows.runs.get(run.id) for row in page.rows for run in row.later[:_LATER_MAX])
+    labels = await context.service.run_labels.of([run for run in later if run is not None])
     entries = zip(page.rows, page.traits, page.runs, strict=True)
     return b.JobStatesAnswer(
-        jobs=[_job(*each, page.windows, table, now_ms) for each in entries],
+        jobs=[_job(*each, page.windows, labels, table, now_ms) for each in entries],
         disabled=page.disabled,
         slow=page.slow,
         counts={state.value: count for state, count in page.counts.items()},
@@ -190,8 +192,24 @@ async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnsw
     )
 
 
+def _later_run(run: LaterRun, label: Label) -> b.LaterRunView:
+    return b.LaterRunView(
+        id=run.id,
+        start_at=moment(run.start_at_ms),
+        params=label.params,
+        params_omitted=list(label.omitted),
+        original_names=label.original_names,
+    )
+
+
 def _job(
-    row: JobRow, traits: Traits, runs: list[RecentRunView], days: JobWindows, table: Table, now_ms: int
+    row: JobRow,
+    traits: Traits,
+    runs: list[RecentRunView],
+    days: JobWindows,
+    labels: dict[str, Label],
+    table: Table,
+    now_ms: int,
 ) -> b.JobStateView:
     first_ms = row.lacking_ms
     lacking = (
@@ -222,7 +240,7 @@ def _job(
         median_seconds=row.median_seconds,
         runs=runs,
         last_run=row.last_run_view(now_ms),
-        later_runs=[b.LaterRunView(id=run.id, start_at=moment(run.start_at_ms)) for run in row.later[:_LATER_MAX]],
+        later_runs=[_later_run(run, labels.get(run.id, Label())) for run in row.later[:_LATER_MAX]],
         later_run_count=len(row.later),
         disabled_keys=row.disabled if row.keys else 0,
         held=row.key in table.rows.held_files,

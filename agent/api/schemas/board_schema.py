@@ -54,10 +54,13 @@ class LackingTickView(View, frozen=True):
 
 
 class LaterRunView(View, frozen=True):
-    """A run that was requested to start at a later time."""
+    """A run that was requested to start at a later time. Its params are shown as in `RunView`."""
 
     id: str
     start_at: datetime
+    params: dict[str, Any] | None = None
+    params_omitted: list[str] = []
+    original_names: dict[str, str] = {}
 
 
 class JobStateView(View, frozen=True):

@@ -27,7 +27,7 @@ from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.views.run_progress import Progress
 from agent.service.search_reach import SearchLimit
 
-StartTime = Annotated[str, msgspec.Meta(min_length=3, max_length=40)]  # RFC 3339, or `now`
+StartTime = Annotated[str, msgspec.Meta(min_length=3, max_length=40)]  # RFC 3339, `+90m` or `now`
 
 
 class GivenBody(Request, frozen=True):
@@ -52,7 +52,8 @@ class RunBody(Request, frozen=True):
 
     - `scheduled_at`: the time that the run stands for. Default: now, or the latest tick of an incremental job.
       One that is more than a minute ahead needs `start_at`.
-    - `start_at`: when the run starts: `now`, or a time up to 31 days ahead. A pipeline can only start `now`.
+    - `start_at`: when the run starts: `now`, a time up to 31 days ahead, or a delay such as `+90m`. A pipeline
+      can only start `now`.
     - `params`: values of the job's parameters. That of a file param is the response of `uploadFile`.
     - `params_from`: an earlier run of the job, which supplies the params and files that `params` lacks. With it, a
       null in `params` selects the param's default.

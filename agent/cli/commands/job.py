@@ -670,7 +670,7 @@ def compile_(
     from agent.jobspec.template_lookups import MASK, Masked
     from agent.project import job_bundles
 
-    folder, job, bundle = local_run(name, since, until, asset, config, param, upload)
+    folder, job, bundle = local_run(name, since, until, asset, config, param, upload, at=at, day=day)
     has_at = click.get_current_context().get_parameter_source("at") is click.core.ParameterSource.COMMANDLINE
     choose_wording(plain=hides_ticks(bundle.job) and bundle.interval is None)
     if not has_at and day is None and bundle.interval is None and not is_plain():

@@ -140,7 +140,9 @@ def exec_(
             since, until = source.interval.start, source.interval.end
         param = (*source.params(but=(*param, *upload)), *param)
         instance, item = source.chosen(instance, item)
-    folder, job, bundle = local_run(name, since, until, asset, config, param, upload, keeps_imports=True)
+    folder, job, bundle = local_run(
+        name, since, until, asset, config, param, upload, at=at, day=day, keeps_imports=True
+    )
     bundle = starting_from(bundle, source.state() if source is not None else {}, state)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)

@@ -7,10 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.cli.commands.days import local_time
 from agent.cli.commands.submission import assets_of, config_of, interval_of, local_params
 from agent.cli.commands.uploads import files_of
 from agent.cli.common import RUN_FAILED, USAGE, count, exit_on, fail, in_environment, listed, open_folder, show_problems
-from agent.cli.option_types import Time
+from agent.cli.option_types import Day, Time
 
 if TYPE_CHECKING:
     from agent.jobspec.bundle import Bundle
@@ -27,10 +28,13 @@ def local_run(
     param: tuple[str, ...],
     upload: tuple[str, ...] = (),
     *,
+    at: Time | None = None,
+    day: Day | None = None,
     keeps_imports: bool = False,
 ) -> tuple[Folder, FolderJob, Bundle]:
     """Return a job of the current folder, and the bundle that `job run` would make of it with these options."""
     from agent.jobspec import file_params
+    from agent.jobspec.cron_entries import given_at
     from agent.jobspec.files import params
     from agent.jobspec.intervals import on_clock_of_window, zone_of
     from agent.jobspec.jobspec import ParamType
@@ -51,6 +55,8 @@ def local_run(
     for parameter in given.keys() & {key for key, one in spec.params.items() if one.type is ParamType.FILE}:
         fail(f"params.{parameter}: expected a file; use --upload {parameter}=FILE", USAGE)
     given |= {parameter: file_params.local_value(path.name, path.stat().st_size) for parameter, path in files.items()}
+    if spec.schedule.entries and (at or day):
+        given = given_at(spec, local_time(with_defaults(), at, day)) | given
     values, invalid = params.values(spec.params, given)
     if invalid:
         fail("; ".join(f"params.{parameter}: {message}" for parameter, message in invalid.items()), USAGE)

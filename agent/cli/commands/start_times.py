@@ -19,7 +19,7 @@ NOW: Final = "now"
 _EXPECTED: Final = "expected a time such as 23:00, '2026-03-08 23:00' or 2026-03-08T23:00:00Z, +90m, or now"
 
 type Start = datetime | time | str
-"""A time, the next occurrence of a time of day, or NOW."""
+"""A time, the next occurrence of a time of day, a delay such as `+90m`, or NOW."""
 
 
 def _start(text: str) -> Start:
@@ -29,7 +29,7 @@ def _start(text: str) -> Start:
     if text.lower() == NOW:
         return NOW
     if text.startswith("+"):
-        return now().replace(microsecond=0) + duration.parse(text[1:])
+        return f"+{duration.short(duration.parse(text[1:]))}"  # not a time, so that --request-id can repeat it
     for day in ("", "2000-01-01 "):
         if dates.has_clock(f"{day}{text}"):
             with suppress(dates.NoDate):
@@ -60,6 +60,8 @@ def start_of(client: api.Client, start: Start | None, body: dict[str, Any], zone
     """Return what a start adds to the body of a request. NOW only matters if the scheduled time lies ahead."""
     if isinstance(start, datetime | time):
         return {"start_at": _start_time(start, zones)}
+    if start is not None and start != NOW:
+        return {"start_at": start}
     is_ahead = "scheduled_at" in body and datetime.fromisoformat(body["scheduled_at"]) > now()
     return {"start_at": NOW} if start and is_ahead and not client.has_older_agent() else {}
 

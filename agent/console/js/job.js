@@ -698,11 +698,16 @@ function nextRun(row) {
   return el("span", {}, "Next ", el("b", {}, moment), `, in ${rough(Date.parse(start) - now())}`);
 }
 /** @param {Schemas["LaterRunView"]} run */
-const laterRun = ({ id, start_at }) =>
+const laterRun = ({ id, start_at, ...inputs }) =>
   el(
     "li",
     { key: id },
-    el("span", {}, el("a", { href: runPath(id) }, time(start_at)), el("span", { class: "quiet" }, " on request")),
+    el(
+      "span",
+      {},
+      el("a", { href: runPath(id) }, time(start_at)),
+      el("span", { class: "quiet" }, " on request", inputText(inputs) && ` with ${inputText(inputs)}`),
+    ),
     el("span", { class: "quiet" }, `in ${rough(Date.parse(start_at) - now())}`),
   );
 /** @param {Job} row @param {Schemas["TicksAnswer"]} ticks @param {boolean} withMissed if no record shows them */

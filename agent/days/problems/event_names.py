@@ -13,6 +13,8 @@ def event_name(run: Run) -> str:
     if run.requested_by.startswith(BY_SUCCESS):
         job, _slash, run_id = run.requested_by.removeprefix(BY_SUCCESS).partition("/")
         return f"after run {run_id} of {job}"
+    if run.start_at_ms is not None:
+        return f"requested by {run.requested_by} for a later start"
     if run.repeats:  # the id of the run that it has replaced
         return f"the event of run {run.repeats}"
     return run.audit[0].parse().argument  # the first entry of a webhook's run names the event

@@ -1,4 +1,4 @@
-"""The failed runs of events: those of webhooks, and those that a task has started without waiting for the result.
+"""The failed runs that nobody watches: of webhooks, of later starts, and of tasks that do not wait for the result.
 
 They have no tick, so the history is their only record, and an audit entry closes one.
 """
@@ -118,20 +118,27 @@ class FailedEvents:
             return self._kept
 
     async def _read(self) -> list[FailedEvent]:
-        """Read the open failed runs of webhooks and of tasks from the history, newest first."""
+        """Read the open failed runs of webhooks, tasks and later starts from the history, newest first."""
         events = [FailedEvent.of(run) async for run in self._runs(_FAILED) if self._is_open(run)]
-        events += await self._of_tasks()
+        events += await self._of_requests()
         return sorted(events, key=attrgetter("received_ms"), reverse=True)
 
-    async def _of_tasks(self) -> list[FailedEvent]:
-        """Return the open failed runs that tasks have started, or that `retry --latest` has put in their place."""
+    async def _unattended(self) -> AsyncIterator[Run]:
+        """Yield the failed runs that tasks have started, and those that were requested for later."""
         # Failures before the upgrade that made such runs problems do not count.
         since_ms = self._context.replica.table.rows.task_runs_since_ms
-        of_tasks = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=since_ms, requested_by=BY_TASK)
+        manual = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=since_ms)
+        async for run in self._runs(replace(manual, requested_by=BY_TASK)):
+            if run.requested_by.startswith(BY_TASK):
+                yield run
+        async for run in self._runs(manual):
+            if run.start_at_ms is not None and not run.requested_by.startswith(BY_TASK):
+                yield run
+
+    async def _of_requests(self) -> list[FailedEvent]:
+        """Return the open failures among the `_unattended` runs, or those that `retry --latest` put in their place."""
         events = []
-        async for first in self._runs(of_tasks):
-            if not first.requested_by.startswith(BY_TASK):  # no task has started it
-                continue
+        async for first in self._unattended():
             run: Run | None = first
             while run is not None and not self._is_open(run):  # follow its replacements to one that is still failed
                 run = await self._successor(run)

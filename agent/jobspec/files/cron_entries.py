@@ -152,7 +152,8 @@ def _check_required(job: JobSpec, text: str, entry: Reader | None, schedule: Rea
     for name, param in job.params.items():
         is_required = param.must_be_set and param.type is not ParamType.FILE
         if is_required and not (entry and entry.child("params").has(name)):
-            hint = "set it in every entry, or give it a default or `required: false`"
+            default = "" if name == job.behavior.one_per else "a default or "
+            hint = f"set it in every entry, or give it {default}`required: false`"
             schedule.problem(_KEY, f"the entry {shorten(text)} does not set the required param {name}", hint=hint)
 
 

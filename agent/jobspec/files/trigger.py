@@ -50,19 +50,21 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     params = dict(job.params)
     if trigger.webhook:
         sent = {EVENT: _EVENT, HEADERS: _HEADERS} if trigger.webhook.headers else {EVENT: _EVENT}
-        _add_params(params, sent, keys, "webhook", "webhook")
+        _add_params(job, params, sent, keys, "webhook", "webhook")
     if trigger.watcher:
-        _add_params(params, {EVENT: _WATCHED_EVENT}, keys, first, "watcher")
+        _add_params(job, params, {EVENT: _WATCHED_EVENT}, keys, first, "watcher")
         check_watched_job(job, reader, first)
     if trigger.watcher and trigger.watcher.ordered and trigger.webhook:
         keys.problem("webhook", "conflicts with `ordered`, because a webhook's events cannot wait for their turn")
     if trigger.success:
         for name in (name for name, param in params.items() if param.must_be_set):
-            keys.problem("success", f"this trigger sets no params; {_make_optional(name, params[name])}")
+            keys.problem("success", f"this trigger sets no params; {_make_optional(job, name)}")
     return replace(job, params=params, trigger=trigger)
 
 
-def _add_params(params: dict[str, ParamSpec], sent: dict[str, ParamSpec], keys: Reader, key: str, sender: str) -> None:
+def _add_params(
+    job: JobSpec, params: dict[str, ParamSpec], sent: dict[str, ParamSpec], keys: Reader, key: str, sender: str
+) -> None:
     """Add the params that a trigger sets, and report those that it would leave without a value."""
     for name, implied in sent.items():
         if params.setdefault(name, implied).type is not ParamType.JSON:
@@ -70,11 +72,12 @@ def _add_params(params: dict[str, ParamSpec], sent: dict[str, ParamSpec], keys: 
             keys.problem(key, f"the {sender} sets the {name} param to any JSON value; {cure}")
     for name, param in params.items():
         if name not in sent and param.must_be_set:
-            keys.problem(key, f"a {sender} sets only {' and '.join(sent)}; {_make_optional(name, param)}")
+            keys.problem(key, f"a {sender} sets only {' and '.join(sent)}; {_make_optional(job, name)}")
 
 
-def _make_optional(name: str, param: ParamSpec) -> str:
-    return f"make the {name} param optional" if param.type is ParamType.FILE else f"give the {name} param a default"
+def _make_optional(job: JobSpec, name: str) -> str:
+    rejects_default = job.params[name].type is ParamType.FILE or name == job.behavior.one_per
+    return f"make the {name} param optional" if rejects_default else f"give the {name} param a default"
 
 
 def _success(keys: Reader) -> tuple[str, ...]:

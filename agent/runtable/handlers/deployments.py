@@ -19,6 +19,7 @@ from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployed, Deployments
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import OffCause, ScheduleTerms, Timetable
+from agent.runtable.runs import withdrawal
 from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, held_watchers, schedules
 from agent.util.stamps import Stamp
@@ -46,6 +47,7 @@ def deploy(table: Table, cmd: c.Deploy) -> str:
         _switch(table, cmd.switched_off)
     for deletion in cmd.deletions:
         family_commands.delete_job(table, deletion)
+    withdrawal.rolled_back(table, cmd.undone_runs)
     if cmd.schedules is False:
         table.rows.quiet.setdefault(cmd.project, table.rows.time_ms)
     elif cmd.schedules and table.rows.quiet.pop(cmd.project, None) is not None:

@@ -104,7 +104,8 @@ def _change_limits(table: Table, project: str, name: str, before: TickLimits, by
 def _cancel_runs(table: Table, project: str, name: str, after_ms: int, by: By) -> None:
     for run_id in sorted(table.listing.newest(project, name)):
         run = table.rows.runs[run_id]
-        if run.origin in TICK_ORIGINS and run.scheduled_at_ms > after_ms and run.cancelled_by is None:
+        is_unattended = run.origin in TICK_ORIGINS or run.waits_for_time
+        if is_unattended and run.scheduled_at_ms > after_ms and run.cancelled_by is None:
             run.cancelled_by = by.who
             run.audit.append(Audit(table.rows.time_ms, by.who, by.via, "cancel: its partition key was removed"))
             lifecycle.end_early(table, run, Reason.CANCELLED, teardown=False, close_lost=False)

@@ -1,8 +1,10 @@
-"""What deleting or disabling a job does to its unfinished runs (docs/design/deployments.md)."""
+"""What deleting, disabling or rolling back a job does to its unfinished runs (docs/design/deployments.md)."""
 
 from __future__ import annotations
 
-from agent.runtable.rows.audit import Audit, By
+from collections.abc import Iterable
+
+from agent.runtable.rows.audit import BY_APPLY, Audit, By
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Reason, Run
 from agent.runtable.runs import lifecycle
 from agent.runtable.table import Table
@@ -28,6 +30,13 @@ def job_deleted(table: Table, project: str, job: str, by: By) -> None:
             run.no_retries = True
             lifecycle.stop(table, run, retries, Reason.CANCELLED)
             table.woken.append(run.id)
+
+
+def rolled_back(table: Table, run_ids: Iterable[str]) -> None:
+    """Cancel runs that have an undone version, if they still wait for their time."""
+    for run in map(table.rows.runs.get, run_ids):
+        if run is not None and run.waits_for_time and not run.ending:
+            _cancel(table, run, By(BY_APPLY), "its deployment was rolled back")
 
 
 def _runs(table: Table, project: str, job: str) -> list[Run]:

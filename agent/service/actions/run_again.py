@@ -14,7 +14,7 @@ from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.handlers.renames import with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.audit import BY_TASK
+from agent.runtable.rows.audit import BY_TASK, Action, closing_actions
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run, RunState
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import pack_run, unpack_run
@@ -90,8 +90,8 @@ def as_named_now(context: Context, run: Run) -> Run:
 
 
 def may_be_event(run: Run) -> bool:
-    """Return whether a webhook or a task has started a run, or perhaps the run whose place it has taken."""
-    is_indirect = run.requested_by.startswith(BY_TASK) or bool(run.repeats)
+    """Return whether a webhook, a task or a start time has started a run, or perhaps the run that it replaces."""
+    is_indirect = run.requested_by.startswith(BY_TASK) or run.start_at_ms is not None or bool(run.repeats)
     return run.origin is Origin.EVENT or (run.origin is Origin.MANUAL and is_indirect)
 
 
@@ -178,12 +178,22 @@ async def refuse_unchangeable(context: Context, run: Run) -> None:
     if newest is not None:
         text = f"run {newest} has replaced run {run.id}, whose spec may be outdated; use the newer run"
         raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for what is still missing", 409)
+    if run.origin not in TICK_ORIGINS and _is_replaced(context, run):
+        text = f"`--latest` has replaced run {run.id}, so its work would be done twice"
+        hint = f"use the newer run, which `prime run list --job {run.job}` shows"
+        raise Refusal("run_replaced", text, 409, hint=hint)
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
         subject = "the work" if is_plain() else "the tick"
         text = f"{subject} of run {run.id} has since succeeded, in a run that is no longer on record"
         advice = "use `prime backfill --again` to rerun it, or `prime repair` to run what is missing"
         raise Refusal("run_replaced", f"{text}; {advice}", 409)
+
+
+def _is_replaced(context: Context, run: Run) -> bool:
+    """Return whether another run has taken a run's place. A failed event's audit log outlasts its row in the table."""
+    row = context.replica.table.rows.finished.get(run.id)
+    return (row is not None and row.replaced) or Action.EVENT_REPEATED in closing_actions(run.audit)
 
 
 def refuse_unproven(run: Run, caller: Caller) -> None:

@@ -29,7 +29,7 @@ from agent.service import family_hints, unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, retry_on
-from agent.service.jobs import generated_watchers, sources
+from agent.service.jobs import generated_watchers, later_runs, sources
 from agent.service.jobs.catalog import Catalog, check_name, check_settings, parse_plugins
 from agent.service.jobs.changes import Changes, Settings
 from agent.service.jobs.code.changes import variables_in
@@ -167,6 +167,7 @@ class Apply:
         kept = {name: namespace for namespace, digests in changes.unchanged.items() for name in digests}
         names = [*checked.blobs, *kept]
         jobs = await self._prepare_jobs(planning, checked, kept, move=changes.move)
+        later = await later_runs.outdated(planning, project, jobs.changed, {*new_plugins, *changes.dropped_plugins})
         command = c.Deploy(
             context.now_ms(),
             project,
@@ -180,6 +181,7 @@ class Apply:
             schedules=schedules,
             holders=caller.rights.namespaces(Role.USER, project),
             switched_off=self._without_state(jobs) if changes.undoes else None,
+            undone_runs=later_runs.undone(self._table, project, changes.undoes, later),
         )
         pruned = names if changes.prune_partitions else []
         if checked.blobs or family_hints.unlisted_notes(self._table.rows, project, pruned):
@@ -195,7 +197,10 @@ class Apply:
             index, key_notes = await store_jobs(context, planning, command, jobs.stored, pruned, self._seen)
         records = self._table.rows.deployments.get(project, Deployments()).records if command.record else ()
         done = await self._report(jobs, names, kept, key_notes)
-        first_notes = (*await self._settings_notes(command.settings), *settings_notes)
+        on_later = later_runs.notes(
+            [one for one in later if self._reach.has(project, one.namespace)], command.undone_runs
+        )
+        first_notes = (*await self._settings_notes(command.settings), *settings_notes, *on_later)
         deleted = {one.command.job: tuple(await one.notes(context, self._catalog, self._reach)) for one in deletions}
         return dataclasses.replace(
             done,

@@ -53,7 +53,8 @@ def notes_on_day(table: Table, key: JobKey, windows: DataWindows | None, at_ms: 
         return ()
     day = day_words(windows, at_ms)
     uncounted = f"this manual run does not count as the scheduled run for {day}"
-    if at_ms > now_ms or windows.bundle.job.state:  # no command runs such a tick
+    job = windows.bundle.job
+    if at_ms > now_ms or job.state or job.schedule.entries:  # no command runs such a tick
         return (uncounted,)
     command = _command_for_tick(table, key, windows, at_ms)
     if not job_links.downstreams(table, key):

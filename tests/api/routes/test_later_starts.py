@@ -15,6 +15,7 @@ from tests.api.harness import Prime, in_loop, job_yaml, prime
 
 JOBS = "/api/v1/projects/p/namespaces/n/jobs"
 RUNS = "/api/v1/projects/p/jobs/hello/runs"
+DEPLOYMENTS = "/api/v1/projects/p/deployments"
 PER_SCHOOL = "params: {school: {required: false}}\nbehavior: {one_per: school}"
 
 
@@ -60,6 +61,8 @@ async def test_a_future_scheduled_time_needs_a_start(tmp_path: Path) -> None:
     ("keys", "path", "sent"),
     [
         ("", RUNS, {"start_at": "23:00"}),
+        ("", RUNS, {"start_at": "+90"}),
+        ("", RUNS, {"start_at": "+32d"}),
         ("", RUNS, {"start_at": "2030-01-01T23:00:00"}),
         ("", RUNS, {"start_at": {"minutes": -2}}),
         ("", RUNS, {"start_at": {"days": 32}}),
@@ -120,6 +123,79 @@ async def test_changing_its_job_names_it_and_deleting_the_job_cancels_it(tmp_pat
         assert any(run_id in note for note in disabled["notes"])
         await agent.ok("DELETE", f"{JOBS}/hello")
         assert (await agent.ended(run_id))["state"] == "cancelled"
+
+
+@pytest.mark.parametrize("bad", ["job", "variable"])
+@in_loop
+async def test_a_rollback_cancels_it_if_it_has_the_undone_version(tmp_path: Path, bad: str) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("POST", DEPLOYMENTS, {"settings": {"variables": {"table": "good"}}})
+        await apply(agent, TABLE="{{ .proj.table }}")
+        await agent.apply("other")
+        good = (await agent.submit(sent={"start_at": "+1h"}))["id"]
+        if bad == "job":
+            done = await apply(agent, TABLE="bad")
+        else:
+            done = await agent.ok("POST", DEPLOYMENTS, {"settings": {"variables": {"table": "bad"}}})
+        assert good in str(done["notes"])
+        undone, other = [(await agent.submit(job, {"start_at": "+1h"}))["id"] for job in ("hello", "other")]
+        assert undone in str(await agent.ok("POST", f"{DEPLOYMENTS}/rollback", {}))
+        assert agent.replica.table.rows.runs.keys() == {good, other}
+        assert (await agent.ended(undone))["state"] == "cancelled"
+        again = (await agent.ok("POST", f"/api/v1/runs/{undone}/retry", {"latest": True}))["run"]
+        bundle = load_bundle(agent.service.context.blobs.get(agent.replica.run(again["id"]).bundle))
+        assert (bundle.job.task.config["TABLE"], bundle.variables["table"]) == ("{{ .proj.table }}", "good")
+
+
+@in_loop
+async def test_its_failure_is_a_problem_until_a_retry_succeeds_and_it_is_replaced_only_once(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+
+        async def failures() -> list[str]:
+            answer = await agent.ok("GET", "/api/v1/problems?consistent=true")
+            return [event["run"] for event in answer["failed_events"]]
+
+        async def retried(run_id: str) -> str:
+            done = await agent.ok("POST", f"/api/v1/runs/{run_id}/retry", {"latest": True})
+            return (await agent.ended(done["run"]["id"]))["id"]
+
+        await apply(agent, MOCK_EXIT_CODE="1")
+        await agent.ended((await agent.submit())["id"])
+        first = (await agent.ended((await agent.submit(sent={"start_at": "+0s"}))["id"]))["id"]
+        assert await failures() == [first]
+        second = await retried(first)
+        assert await failures() == [second]
+        await apply(agent)
+        await retried(second)
+        assert await failures() == []
+        del agent.replica.table.rows.finished[first]  # as after its retention in the table
+        for run_id in (first, second):
+            assert await agent.refused("POST", f"/api/v1/runs/{run_id}/retry", {"latest": True}) == (
+                409,
+                "run_replaced",
+            )
+
+
+@in_loop
+async def test_a_delay_counts_from_the_first_request_and_the_job_lists_the_params_p2(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, PER_SCHOOL)
+        sent = {"start_at": "+90m", "params": {"school": "north"}}
+        run = await agent.submit(sent=sent, Idempotency_Key="k")
+        delay = datetime.fromisoformat(run["start_at"]) - datetime.fromisoformat(run["created_at"])
+        assert timedelta(minutes=89) < delay <= timedelta(minutes=90)
+        assert (await agent.submit(sent=sent, Idempotency_Key="k"))["id"] == run["id"]
+        (job,) = (await agent.ok("GET", "/api/v1/jobs?project=p"))["jobs"]
+        assert [later["params"] for later in job["later_runs"]] == [{"school": "north"}]
+
+
+@pytest.mark.parametrize("keys", ["trigger: {webhook: {secret: HOOK}}", "cron: [{cron: 0 3 * * *, params: {n: 1}}]"])
+@in_loop
+async def test_no_error_suggests_a_default_for_the_param_of_one_per(tmp_path: Path, keys: str) -> None:
+    params = "params: {school: {}, n: {default: 0}}\nbehavior: {one_per: school}\n"
+    async with prime(tmp_path) as agent:
+        status, answer = await agent.call("POST", JOBS, {"specs": [spec(params + keys)]})
+        assert (status, "school" in str(answer), "a default" in str(answer)) == (422, True, False)
 
 
 @pytest.mark.parametrize("latest", [False, True])

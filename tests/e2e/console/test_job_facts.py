@@ -123,11 +123,12 @@ def test_a_jobs_page_does_not_call_its_own_days_those_of_all_jobs(agent: AgentPr
 
 
 def test_a_run_that_starts_later_is_upcoming(agent: AgentProcess, page: Page) -> None:
-    agent.apply("reload", "true", project="later")
+    agent.apply("reload", "true", extra="params: {school: {default: north}}\n", project="later")
     run = submit(agent, "later", "reload", start_at=f"{datetime.now(UTC) + timedelta(days=2):%FT%TZ}")
     link = f"a[href^='/ui/runs/{run}']"
     page.goto(f"{agent.url}/ui/jobs/later/reload")
     expect(page.get_by_role("region", name="Upcoming runs").locator(link)).to_be_visible()
+    expect(page.get_by_role("region", name="Upcoming runs")).to_contain_text("on request with school = north")
     expect(page.locator(".facts").first).to_contain_text("Next ")
     page.goto(f"{agent.url}/ui/?project=later")
     expect(page.locator(f".list.times {link}")).to_be_visible()

@@ -193,3 +193,12 @@ def test_schedules_false_silences_notifications(driver: Scheduling, schedules: b
     driver.submit(wants=(NotificationRule(EventKind.FAILURE, "hook", "failure"),))
     driver.go("bq2bq", Reason.EXIT_CODE)
     assert bool(driver.table.rows.events) == schedules
+
+
+def test_a_rollback_cancels_only_the_runs_that_still_wait_for_their_time(driver: Scheduling) -> None:
+    for run_id in ("later", "other"):
+        driver.submit(run_id=run_id, start_at_ms=START_MS + 60_000)
+    driver.submit(run_id="begun")
+    assert deploy(driver, undone_runs=("later", "begun", "ended")) == "ok"
+    assert driver.run("later").state is RunState.CANCELLED
+    assert driver.table.rows.runs.keys() == {"other", "begun"}

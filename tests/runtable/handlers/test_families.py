@@ -184,6 +184,13 @@ def test_removal_cancels_later_runs_and_releases_the_fan_in_until_the_key_return
     assert shop.unloaded("load.b") == [3, 11, 12]
 
 
+@pytest.mark.parametrize("member", [None, until(2)])
+def test_removal_cancels_a_run_that_was_requested_for_later(shop, member):
+    later = shop.accept("load.b", 50, origin=Origin.MANUAL, start_at_ms=at(50))
+    assert shop.change(b=member) == "ok"
+    assert shop.table.rows.finished[later].state is RunState.CANCELLED
+
+
 def test_a_repair_runs_no_tick_that_its_key_has_lost(shop):
     shop.repair(repaired("load.b", 1, 2))
     assert shop.change(b=None) == "job_in_replay"

@@ -186,13 +186,14 @@ def test_only_one_run_can_take_the_place_and_the_earlier_one_stays_as_it_was(dri
     assert driver.run("third").audit[0].what.endswith("assumed stopped")
 
 
-def test_a_manual_run_is_repeated_once_at_a_time(driver: Scheduling) -> None:
+def test_a_manual_run_is_repeated_only_once(driver: Scheduling) -> None:
     driver.submit()
     driver.go("bq2bq", FAILED)
     assert repeat(driver, "r1", "r2").ok
     assert repeat(driver, "r1", "r3").code == "run_replaced"
     driver.go("bq2bq", FAILED, "r2")
-    assert repeat(driver, "r1", "r3").ok
+    assert repeat(driver, "r1", "r3").code == "run_replaced"
+    assert repeat(driver, "r2", "r3").ok
 
 
 def test_a_repetition_must_be_of_the_same_job_and_time(driver: Scheduling) -> None:
@@ -272,7 +273,7 @@ def test_a_manual_run_stays_replaced_after_the_run_in_its_place_has_ended(driver
     assert repeat(driver, "r1", "r2").ok
     driver.go("bq2bq", run_id="r2")
     assert driver.retry("r1").code == "run_replaced"
-    assert repeat(driver, "r1", "r3").ok
+    assert repeat(driver, "r1", "r3").code == "run_replaced"
 
 
 def test_a_replay_counts_a_forgotten_run_once_however_often_its_tick_is_repeated() -> None:

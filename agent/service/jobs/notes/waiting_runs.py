@@ -20,7 +20,6 @@ from agent.service.jobs.notes.schedule_notes import WindowsOf
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 from agent.util.text import listed
-from agent.util.timestamps import timestamp
 
 NAMED_MAX: Final = 10  # runs in the note
 
@@ -28,12 +27,15 @@ NAMED_MAX: Final = 10  # runs in the note
 async def waiting_notes(
     table: Table, project: str, changed: Iterable[str], blobs: BlobStore, windows_of: WindowsOf
 ) -> tuple[str, ...]:
-    """Return a note if runs of these jobs have not begun. Each starts with the spec that it was accepted with."""
+    """Return a note if runs of these jobs have not begun. Each starts with the spec that it was accepted with.
+
+    `later_runs.py` names the runs that wait for their time.
+    """
     index = table.concurrency
     jobs = [(project, name) for name in changed]
     run_ids = (run_id for job in jobs for run_id in (*index.active(job), *index.held(job), *index.behind(job)))
     runs = sorted(
-        (run for run in map(table.rows.runs.__getitem__, run_ids) if run.only_waits),
+        (run for run in map(table.rows.runs.__getitem__, run_ids) if run.only_waits and not run.waits_for_time),
         key=lambda run: (run.job, run.scheduled_at_ms, run.id),
     )
     if not runs:
@@ -75,8 +77,6 @@ async def _listed(runs: Sequence[Run], blobs: BlobStore, windows_of: WindowsOf) 
 
 async def _named(run: Run, blobs: BlobStore, windows_of: WindowsOf) -> str:
     """Return a run with the day of its own window, or of its job's if this agent lacks its bundle."""
-    if run.start_at_ms is not None and run.waits_for_time:
-        return f"{run.id} of {run.job}, which starts at {timestamp(run.start_at_ms)}"
     windows = None
     with suppress(BlobError, ValueError):
         if run.bundle:
