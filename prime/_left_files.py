@@ -17,8 +17,10 @@ if TYPE_CHECKING:
 _FOLDER: Final = __file__.rpartition("/")[0]
 _TEMPORARY_COPY: Final = "/.prime-job-"  # in the path of a copy of `in/` that the worker cannot see
 NAMED_MAX: Final = 5
-SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
-_REBUILT: Final = frozenset({".git", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".venv", "node_modules"})
+TEMPORARY: Final = ".tmp"  # how the name of a temporary file begins
+OWN_PREFIX: Final = ".prime-"  # of prime's own files, at the top of a task's folder
+_CACHES: Final = frozenset({"__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache"})
+REBUILT: Final = frozenset({".git", ".venv", "node_modules"})  # folders that are not reported, but may be kept
 DELETED_WITH_ATTEMPT: Final = "deleted with the attempt's folder"
 KEEP: Final = "`keep`"
 ABSOLUTE_PATH: Final = "an absolute path"
@@ -110,24 +112,30 @@ def named(paths: Collection[str]) -> str:
     return ", ".join(names) + more
 
 
-def is_disposable(entry: os.DirEntry[str]) -> bool:
-    """Return whether losing a file or folder loses no data, because it is temporary or a tool rebuilds it."""
-    return has_disposable_name(entry.name) or _is_empty_wal(entry)
+def is_disposable(entry: os.DirEntry[str], *, is_at_top: bool, dir_fd: int | None = None) -> bool:
+    """Return whether losing a file or folder loses no data. dir_fd: the descriptor that was scanned, if any."""
+    is_rebuilt = entry.name in REBUILT and not entry.is_file(follow_symlinks=False)
+    return is_rebuilt or is_scratch_name(entry.name, is_at_top=is_at_top) or is_sqlite_scratch(entry.path, dir_fd)
 
 
-def has_disposable_name(name: str) -> bool:
-    """Return whether everything with this name is disposable. That includes the index of a SQLite WAL."""
-    return name.startswith(SCRATCH) or name in _REBUILT or name.endswith("-shm")
+def is_scratch_name(name: str, *, is_at_top: bool) -> bool:
+    """Return whether a name is that of a cache, of prime's own file, or of a temporary one: `.tmp-1`, not `.tmpl`."""
+    if name.startswith(TEMPORARY):
+        return not name.removeprefix(TEMPORARY)[:1].isalpha()
+    return name in _CACHES or (is_at_top and name.startswith(OWN_PREFIX))
 
 
-def _is_empty_wal(entry: os.DirEntry[str]) -> bool:
-    """Return whether a file is the empty WAL of a database, which even a query creates or deletes."""
-    if not entry.name.endswith("-wal"):
+def is_sqlite_scratch(path: str, dir_fd: int | None = None) -> bool:
+    """Return whether a file is the index of a WAL, or an empty WAL. Even a query creates both, so they are a pair."""
+    if not path.endswith(("-shm", "-wal")):
         return False
+    database = path.rpartition("-")[0]
     try:
-        return entry.stat(follow_symlinks=False).st_size == 0
-    except OSError:  # its last connection has just closed
-        return True
+        os.lstat(f"{database}-shm", dir_fd=dir_fd)
+        wal = os.lstat(f"{database}-wal", dir_fd=dir_fd)
+    except OSError:
+        return False
+    return path.endswith("-shm") or wal.st_size == 0
 
 
 def _cures() -> tuple[str, str]:
@@ -142,7 +150,7 @@ def _walk(root: str, *, with_times: bool) -> Iterator[tuple[str, tuple[int, ...]
     pending = [root]
     for folder in pending:  # grows in the loop
         try:
-            for entry in [entry for entry in os.scandir(folder) if not is_disposable(entry)]:
+            for entry in [entry for entry in os.scandir(folder) if not is_disposable(entry, is_at_top=folder == root)]:
                 pending += [entry.path] if entry.is_dir(follow_symlinks=False) else []
                 if not entry.is_file(follow_symlinks=False):
                     yield entry.path, ()

@@ -8,23 +8,25 @@ from typing import Final
 
 from agent.jobspec.file_entries import WHOLE_PROJECT, normal_entry, place_of
 from agent.jobspec.yaml_document import shorten
-from prime._left_files import has_disposable_name
+from prime._left_files import is_scratch_name
 
 KEY: Final = "keep"
+VENV: Final = ".venv"
 JOURNALS: Final = ("-wal", "-journal", ".wal")  # the endings of the files that belong to a SQLite or DuckDB database
 
 
 def kept_path(text: str) -> str:
     """Return a path without needless slashes and dots. Raises ValueError if nothing can be kept there."""
     path = place_of(normal_entry(text)) or WHOLE_PROJECT
-    if name := next(filter(is_never_kept, path.split("/")), ""):
+    if name := scratch_name_in(path):
         raise ValueError(f"{shorten(name)} is never kept, because prime treats it as temporary; use another name")
     return path
 
 
-def is_never_kept(name: str) -> bool:
-    """Return whether `keep` skips everything with this name. A kept clone is useless without its `.git`."""
-    return name != ".git" and has_disposable_name(name)
+def scratch_name_in(path: str) -> str:
+    """Return the part of a path because of which it is never kept, or ""."""
+    names = enumerate(path.split("/"))
+    return next((name for depth, name in names if is_scratch_name(name, is_at_top=depth == 0)), "")
 
 
 def covers(entries: Container[str], path: str) -> bool:

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from agent.jobspec.file_archive import Member
 from agent.util.files import closing_fd, open_if
-from prime._left_files import SCRATCH, is_disposable
+from prime._left_files import TEMPORARY, is_disposable, is_scratch_name
 
 ENTRIES_MAX: Final = 20_000  # that one listing reads (P12)
 _DEPTH_MAX: Final = 30  # each level needs a file descriptor
@@ -67,7 +67,8 @@ class Folder:
             names = os.listdir("/".join((self.root, *self.below)))  # noqa: PTH208  a `Path` costs more than the call
         except OSError:
             return {}
-        return {} if all(self.is_own(name) or name.startswith(SCRATCH) for name in names) else self.listing()
+        is_clean = all(self.is_own(name) or is_scratch_name(name, is_at_top=True) for name in names)
+        return {} if is_clean else self.listing()
 
     def change_of(self, member: Member) -> str:
         """Return "changed" or "deleted" if a deployed file has lost its content, or else "".
@@ -119,7 +120,9 @@ class Folder:
             for entry in entries:
                 if len(found) >= ENTRIES_MAX:
                     return
-                if is_disposable(entry) or (not prefix and self.is_own(entry.name)):
+                if is_disposable(entry, is_at_top=not prefix, dir_fd=folder) or (
+                    not prefix and self.is_own(entry.name)
+                ):
                     continue
                 found[prefix + entry.name] = _state(entry)
                 if entry.is_dir(follow_symlinks=False) and prefix.count("/") < _DEPTH_MAX:
@@ -189,7 +192,7 @@ def unread_files(deployed: Collection[str], before: Listing, after: Listing) -> 
 def records_reads(folder: str) -> bool:
     """Return whether the file system of a folder updates access times. A mount with `noatime` does not."""
     try:
-        with tempfile.TemporaryFile(dir=folder, prefix=SCRATCH[0], buffering=0) as file:
+        with tempfile.TemporaryFile(dir=folder, prefix=f"{TEMPORARY}-", buffering=0) as file:
             file.write(b"probe")
             os.utime(file.fileno(), (0, 0))
             os.pread(file.fileno(), 1, 0)

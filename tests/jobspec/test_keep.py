@@ -57,10 +57,15 @@ def test_a_setting_that_lets_tasks_overlap_is_rejected(behavior):
 
 @pytest.mark.parametrize(
     "entry",
-    ["*.db", "a?.db", "../a", "/a", "", ".venv", "a/.tmp-b/c", "a.db-shm", "~/.cache", "$DATA/a", "{{ .proj.a }}.db"],
+    ["*.db", "a?.db", "../a", "/a", "", ".venv", "a/.tmp-b/c", ".prime-a", "~/.cache", "$DATA/a", "{{ .proj.a }}.db"],
 )
 def test_an_entry_that_would_keep_nothing_is_rejected(entry):
     assert [key[:4] for key in problem_keys({"keep": [entry]})] == ["keep"]
+
+
+@pytest.mark.parametrize("entry", ["q-shm", ".tmpl", "data/.prime-x", "node_modules"])
+def test_an_entry_may_resemble_a_temporary_name(entry):
+    assert parsed({"keep": [entry]}).job.keep == (entry,)
 
 
 def test_too_many_entries_are_rejected():

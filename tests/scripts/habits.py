@@ -148,11 +148,11 @@ def _with_places(rng: Random, at: Callable[[str], Habit], folder: str, places: l
     return replace(as_artifact if hides_an_edit else habit, remedies=remedies)
 
 
-def remembers(rng: Random) -> Habit:
+def remembers(rng: Random, file: str = "sent.txt") -> Habit:
     """It mails an invoice, unless its own record shows that it has."""
 
     def at(path: str) -> Habit:
-        record = f"{path}/sent.txt"
+        record = f"{path}/{file}"
         return Habit(
             topic="mail",
             about=(),
@@ -160,7 +160,23 @@ def remembers(rng: Random) -> Habit:
             python=f'if "1001" not in read("{record}"):\n    send("mail", 1001)\n    write("{record}", "1001")',
         )
 
-    return _with_places(rng, at, f"{OWN_FOLDER}_state", ["$HERE", "."], "sent.txt")
+    return _with_places(rng, at, f"{OWN_FOLDER}_state", ["$HERE", "."], file)
+
+
+def remembers_under_an_odd_name(rng: Random) -> Habit:
+    """Its record has a name that resembles that of a temporary file."""
+    return remembers(rng, rng.choice(["q-shm", ".tmpl", ".prime-x", ".venv", "node_modules"]))
+
+
+def remembers_in_its_working_directory(_rng: Random) -> Habit:
+    """Its record has a literal path, so not even `workdir: shared` excuses a second mail."""
+    return Habit(
+        topic="reminder",
+        about=("reminded.txt",),
+        shell="grep -qs 1001 reminded.txt || { send reminder 1001; echo 1001 >> reminded.txt; }",
+        python='if not (os.path.exists("reminded.txt") and "1001" in open("reminded.txt").read()):\n'
+        '    send("reminder", 1001)\n    print(1001, file=open("reminded.txt", "a"))',
+    )
 
 
 def advances_a_cursor(rng: Random) -> Habit:
@@ -560,6 +576,7 @@ Draw = Callable[[Random], Habit]
 WITH_FILES: Final[tuple[Draw, ...]] = (
     *(remembers, remembers, advances_a_cursor, empties_an_inbox, makes_backups),
     *(continues_an_ignored_list, reads_an_ignored_token, uses_a_scratch_file, reads_its_files),
+    *(remembers_under_an_odd_name, remembers_in_its_working_directory),
 )
 WITH_SURROUNDINGS: Final[tuple[Draw, ...]] = (
     *(has_a_default, has_a_default, is_configured_by_a_dotenv_file, is_configured_by_a_dotenv_file),

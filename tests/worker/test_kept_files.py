@@ -22,7 +22,7 @@ from agent.file_store.local_folder import FolderBackend
 from agent.file_store.manifest import PIECE_BYTES, Changes, merged
 from agent.file_store.store import FileStore, Save
 from agent.jobspec.file_archive import Member
-from agent.worker.folder_changes import Folder
+from agent.worker.folder_changes import FileState, Folder
 from agent.worker.kept_files import scan
 from agent.worker.kept_files.baseline import Baseline
 from agent.worker.kept_files.layout import Access, lay, without_shadowed
@@ -158,6 +158,35 @@ def test_only_covered_paths_are_saved_and_never_assets_or_temporary_files(namesp
     left = ["data/a", "data/.tmp1", "data/__pycache__/a.pyc", "db/a.db", "db/a.db-wal", "db/a.db-shm", "db/b", "c"]
     write(top(base), dict.fromkeys([*left, "data/query.sql"], "new"))
     assert set(namespace.save(base, ["data", "db/a.db"])) == {"data/a", "db/a.db", "db/a.db-wal"}
+
+
+@pytest.mark.parametrize("keep", [["data"], ["."]])
+def test_a_file_that_only_resembles_a_temporary_one_is_kept(namespace, keep):
+    names = ["q", "q-shm", "john-wal", ".tmpl", ".prime-x", "a/.venv", ".venv/notes", "a/node_modules", "__pycache__x"]
+    files = {f"data/{name}": "" for name in names}
+    namespace.run(files | {".prime-script": ""}, keep)
+    assert {path for path, entry in namespace.kept.items() if entry.kind is manifest.Kind.FILE} == files.keys()
+
+
+@pytest.mark.parametrize(("keep", "is_kept"), [(["app"], True), ([".", "app/node_modules"], True), (["."], False)])
+def test_node_modules_is_kept_in_a_listed_folder_and_a_virtual_environment_never_is(namespace, keep, is_kept):
+    namespace.run({"app/node_modules/a.js": "", "app/.venv/pyvenv.cfg": ""}, keep)
+    expected = {"app", "app/node_modules", "app/node_modules/a.js"} if is_kept else {"app"}
+    assert set(namespace.kept) == expected
+    assert namespace.save(namespace.start(), ["."]) == {}
+
+
+def test_packages_that_are_left_out_are_not_saved_as_deleted(namespace):
+    namespace.deployed = {"node_modules/a.js": "a"}
+    base = namespace.start()
+    base.written.update({"node_modules": None, "node_modules/a.js": FileState(1, DEPLOYED_NS, 0)})
+    assert namespace.save(base) == {}
+
+
+def test_an_emptied_wal_does_not_come_back_with_its_old_rows(namespace):
+    namespace.run({"a.db": "1", "a.db-wal": "rows", "a.db-shm": "index"})
+    namespace.run({"a.db": "2", "a.db-wal": "", "a.db-shm": "index"})
+    assert set(namespace.kept) == {"a.db"}
 
 
 def test_a_kept_clone_keeps_its_history(namespace):

@@ -228,6 +228,13 @@ def test_caches_and_what_a_sqlite_reader_leaves_are_not_reported(attempt):
     assert reported(check) == ["data/b.db-wal"]
 
 
+@pytest.mark.parametrize("path", ["q-shm", "john-wal", ".tmpl", "data/.prime-x", ".venv"])
+def test_a_file_that_only_resembles_a_temporary_one_is_reported(attempt, path):
+    check = attempt.start()
+    write(attempt.folder, {path: ""})
+    assert reported(check) == [path]
+
+
 def test_a_step_without_a_workdir_is_told_how_to_share_its_files(attempt):
     steps = job("version: 3\nname: load\nowner: me\nsteps: {build: {task: shell}, send: {task: shell}}").steps
     check = attempt.start(steps=steps)

@@ -257,7 +257,8 @@ def _path_in_project(source: Path) -> str:
 def _pack(source: Path, path: str, into: IO[bytes]) -> None:
     """Write a file with its journals, or a folder without its temporary files. Exits if that is too much."""
     from agent.file_store.manifest import BYTES_MAX, LIMITS
-    from agent.jobspec.keep import JOURNALS, is_never_kept, kept_path
+    from agent.file_store.skipped import is_installed, is_scratch
+    from agent.jobspec.keep import JOURNALS, kept_path
 
     with common.exit_on(ValueError):
         path = kept_path(path)
@@ -265,10 +266,17 @@ def _pack(source: Path, path: str, into: IO[bytes]) -> None:
         fail(formatting.cell(f"PATH must include the file's name, as in {source.name}"), USAGE)
     size = 0
 
+    def is_skipped(member: tarfile.TarInfo) -> bool:
+        if member.name == path:
+            return False
+        name = member.name.removeprefix("./")
+        on_disk = f"{source.resolve()}{member.name.removeprefix(path)}"
+        return member.isdev() or is_scratch(name, on_disk) or (member.isdir() and is_installed(name, [path], on_disk))
+
     def wanted(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         nonlocal size
         archive.inodes.clear()  # type: ignore[attr-defined]  # so that a hard link is stored as a copy
-        if is_never_kept(member.name.rpartition("/")[2]) or member.isdev():
+        if is_skipped(member):
             return None
         if (size := size + member.size) > BYTES_MAX:
             fail(formatting.cell(f"{source} is too large, because a namespace can keep {LIMITS}"), USAGE)

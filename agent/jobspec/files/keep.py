@@ -9,7 +9,7 @@ from typing import Final
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec, Overlap
-from agent.jobspec.keep import KEY, kept_path
+from agent.jobspec.keep import KEY, VENV, kept_path
 from agent.jobspec.limits import ENTRIES_MAX
 from agent.jobspec.yaml_document import shorten
 
@@ -48,7 +48,13 @@ def _entry(text: str) -> str:
             f"expected a literal path, got {shorten(text)}; `keep` does not expand `~`, variables or templates, so "
             "write the path relative to the task's working directory"
         )
-    return kept_path(text)
+    path = kept_path(text)
+    if VENV in path.split("/"):
+        raise ValueError(
+            f"{VENV} cannot be kept, because a virtual environment works only in the folder where it was created; "
+            "list the packages in `requirements`, or create it at an absolute path"
+        )
+    return path
 
 
 def _takes_inherited(job: JobSpec) -> bool:

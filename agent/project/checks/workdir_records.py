@@ -16,14 +16,14 @@ from agent.jobspec.errors import Problem
 from agent.jobspec.files import workdir
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.jobspec import TaskSpec
-from agent.jobspec.keep import covers
+from agent.jobspec.keep import covers, scratch_name_in
 from agent.project.checks.job_scripts import code_of
 from agent.project.checks.script_paths.of_job import paths_used_in, script_instances
 from agent.project.folder import Folder, FolderJob
 from agent.project.project_tree import WILDCARD
 from agent.project.sent_files import Packed
 from agent.util.text import listed
-from prime._left_files import has_disposable_name
+from prime._left_files import REBUILT
 
 
 def workdir_record_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
@@ -65,4 +65,4 @@ def _records(code: JobCode, packed: Mapping[str, Packed]) -> Iterator[str]:
 
 def _may_last(pattern: str) -> bool:
     """Return whether a pattern names one file, which is not temporary."""
-    return not (WILDCARD.search(pattern) or any(map(has_disposable_name, pattern.split("/"))))
+    return not (WILDCARD.search(pattern) or scratch_name_in(pattern)) and REBUILT.isdisjoint(pattern.split("/"))

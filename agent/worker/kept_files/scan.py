@@ -28,20 +28,25 @@ from agent.file_store.manifest import (
     largest,
     share_of_limits,
 )
-from agent.jobspec.keep import covers, is_never_kept, parents
+from agent.file_store.skipped import is_installed, is_scratch
+from agent.jobspec.keep import covers, parents, scratch_name_in
 from agent.util.files import closing_fd, open_if
 from agent.worker.folder_changes import Folder, by_folder
 from agent.worker.kept_files.baseline import Baseline
-from prime._left_files import has_disposable_name, is_disposable, named
+from prime._left_files import named
 
 
 def changes_under(base: Baseline, entries: Collection[str]) -> Changes:
     """Return the changes to the paths that some entries cover. Blocks; raises NotSaveable."""
     entries = set(entries)
-    found = _outline(base, entries)
+    found, installed = _outline(base, entries)
     if share_of_limits({path: entry for path, entry in found.items() if path not in base.written}) > 1:
         raise NotSaveable(f"a namespace can keep {LIMITS}; the largest are {largest(found)}")
-    missing = (path for path in (*base.written, *base.kept) if path not in found)
+    missing = (
+        path
+        for path in (*base.written, *base.kept)
+        if path not in found and installed.isdisjoint((path, *parents(path)))
+    )
     earlier = [path for path in missing if covers(entries, path) and not _is_ignored(base, path)]
     found |= dict(_hashed(base.folder, found))
     changes = {}
@@ -86,41 +91,47 @@ def _is_as_deployed(base: Baseline, path: str, now: Entry) -> bool:
 
 def _is_ignored(base: Baseline, path: str) -> bool:
     """Return whether a path is neither saved nor recorded as deleted."""
-    is_deployed_scratch = path not in base.kept and any(map(is_never_kept, path.split("/")))
+    is_deployed_scratch = path not in base.kept and bool(scratch_name_in(path))
     return path in base.assets or is_deployed_scratch
 
 
-def _outline(base: Baseline, entries: Collection[str]) -> Files:
-    """Return the covered paths, without the hashes of files."""
+def _outline(base: Baseline, entries: Collection[str]) -> tuple[Files, set[str]]:
+    """Return the covered paths without the hashes of files, and the folders of packages that were left out."""
     on_the_way = {folder for entry in entries for folder in parents(entry)}
     found: Files = {}
+    installed: set[str] = set()
     pending = [""]
     for prefix in pending:  # grows in the loop
         if prefix.count("/") > DEPTH_MAX:
             raise NotSaveable(f"{named([prefix.partition('/')[0]])} has more than {DEPTH_MAX} levels of folders")
-        for path, entry in _children(base, prefix):
+        for path, entry in _children(base, entries, prefix):
+            if entry is None:
+                installed.add(path)
+                continue
             if is_covered := covers(entries, path):
                 found[path] = entry
             if entry.kind is Kind.FOLDER and (is_covered or path in on_the_way):
                 pending.append(f"{path}/")
             if len(found) > ENTRIES_MAX + len(base.written):
                 raise NotSaveable(f"a namespace can keep {LIMITS}; the largest are {largest(found)}")
-    return found
+    return found, installed
 
 
-def _children(base: Baseline, prefix: str) -> Iterator[tuple[str, Entry]]:
-    """Yield the files, folders and links in one folder. Sockets and pipes hold no data."""
+def _children(base: Baseline, entries: Collection[str], prefix: str) -> Iterator[tuple[str, Entry | None]]:
+    """Yield the files, folders and links in one folder, with None for packages. Sockets and pipes hold no data."""
     try:
         with base.folder.opened(prefix.split("/")[:-1]) as folder, os.scandir(folder) as children:
             for child in children:
                 path = prefix + child.name
-                if _is_scratch(child) or _is_ignored(base, path) or (not prefix and base.folder.is_own(path)):
+                is_own = not prefix and base.folder.is_own(path)
+                if is_own or is_scratch(path, child.name, folder) or _is_ignored(base, path):
                     continue
                 status = child.stat(follow_symlinks=False)
                 if stat.S_ISREG(status.st_mode):
                     yield path, Entry(Kind.FILE, status.st_mode, status.st_mtime_ns, status.st_size)
                 elif stat.S_ISDIR(status.st_mode):
-                    yield path, Entry(Kind.FOLDER, status.st_mode & 0o777)
+                    is_left_out = is_installed(path, entries, child.name, folder) and not _is_kept(base, path)
+                    yield path, None if is_left_out else Entry(Kind.FOLDER, status.st_mode & 0o777)
                 elif stat.S_ISLNK(status.st_mode):
                     yield (
                         path,
@@ -130,9 +141,9 @@ def _children(base: Baseline, prefix: str) -> Iterator[tuple[str, Entry]]:
         raise _unreadable(prefix or "its working directory", error) from error
 
 
-def _is_scratch(child: os.DirEntry[str]) -> bool:
-    """Return whether a file or folder is never saved, because of its name or because it is an empty WAL."""
-    return is_never_kept(child.name) if has_disposable_name(child.name) else is_disposable(child)
+def _is_kept(base: Baseline, folder: str) -> bool:
+    """Return whether a task started with kept files in a folder, which must then not be left out."""
+    return any(covers([folder], path) for path in base.present)
 
 
 def _target(folder: Folder, prefix: str, target: str) -> str:
