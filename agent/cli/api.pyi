@@ -810,6 +810,7 @@ class FailingJobView(TypedDict, closed=True):
     output: str
     exception: str
     stuck_run: str | None
+    held_run: str | None
 
 class FamilyStateView(TypedDict, closed=True):
     project: str

@@ -16,6 +16,7 @@ from agent.days.problems.deadlocks import deadlocks
 from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvent, FailedEvents
 from agent.days.problems.failing_jobs import failing_paths, failing_views
+from agent.days.problems.held_jobs import Hold
 from agent.days.problems.problem_views import FindingView, ProblemReport
 from agent.days.problems.problems import Problems
 from agent.days.problems.scopes import ALL_JOBS, Scope
@@ -176,8 +177,34 @@ async def _failing_jobs(sources: Sources, question: Question, report: ProblemRep
 
     paths = [path for path in failing_paths(table, now_ms) if question.reach.has_job(table, path) and is_selected(path)]
     views = await failing_views(table, sources.problems.endings, paths[: question.limit], now_ms)
-    report = replace(report, failing_jobs=views, failing_job_count=len(paths))
-    return Found(report, count=len(paths), entries=len(paths), shown=len(views))
+    holds = await _unlisted_holds(sources, question, report, paths)
+    views += [hold.view() for hold in holds[: question.limit - len(views)]]
+    count = len(paths) + len(holds)
+    report = replace(report, failing_jobs=views, failing_job_count=count)
+    return Found(report, count=count, entries=count, shown=len(views))
+
+
+async def _unlisted_holds(
+    sources: Sources, question: Question, report: ProblemReport, failing: Collection[str]
+) -> list[Hold]:
+    """Return the held jobs that no other entry shows: a failing job, a missing tick or a failed event."""
+    table, scope = sources.table, question.scope
+    held = sorted(table.rows.held_files.keys() - failing)
+    paths = [path for path in held if question.reach.has_job(table, path) and scope.has(table, path)]
+    holds = [hold for path in paths if (hold := await sources.problems.held_jobs.hold_of(path))]
+    if not holds:
+        return []
+    survey = await sources.problems.survey(question.min_index, reach=question.reach)
+    roots = {(root.project, root.namespace, root.job) for group in report.problems for root in group.roots}
+    events, _index = await sources.failed_events.of([scope], question.caller, question.min_index)
+
+    def is_listed(hold: Hold) -> bool:
+        if hold.explains_missing_tick(survey) and (scope.days is None or hold.place in roots):
+            return True
+        own = (event for event in events if event.place == hold.place and _is_of_days(event, scope))
+        return any(hold.explains(event.run_id, event.ended_ms) for event in own)
+
+    return [hold for hold in holds if not is_listed(hold)]
 
 
 async def _failed_callbacks(sources: Sources, question: Question, report: ProblemReport) -> Found:

@@ -73,6 +73,7 @@ class Held(msgspec.Struct, frozen=True):
         unsaved: the entries of `keep` whose changes it could not save.
         changes: the content of all these, as far as it could be stored.
         missing: the files and folders that `changes` lacks.
+        since_ms: when it ended.
     """
 
     attempt: str
@@ -85,6 +86,7 @@ class Held(msgspec.Struct, frozen=True):
     unsaved: list[str] = []
     changes: Changes = {}
     missing: list[str] = []
+    since_ms: int = 0
 
     @property
     def files(self) -> Files:

@@ -155,6 +155,7 @@ class FileSaves:
             unsaved=list(left.keep) if cause else [],
             changes=changes,
             missing=missing,
+            since_ms=self.replica.clock_ms(),
         )
 
     async def _conclude(

@@ -99,7 +99,7 @@ def problems(context: click.Context, /, *, check: bool, strict: bool, **selectio
     """Show missing and stale days, their causes, what they block, and how to repair them.
 
     Also shows gaps that no run covered, unusually low row counts, out-of-date dbt models, failed event and callback
-    runs, failing watchers and continuous jobs, and schedules that are running out of times.
+    runs, held jobs, failing watchers and continuous jobs, and schedules that are running out of times.
     """
     if context.invoked_subcommand is not None:
         given = [name for name in selection if name != "limit" and selection[name]]
@@ -495,7 +495,8 @@ def _failing_job(job: api.FailingJobView, names: _Names) -> Iterator[str]:
     name = names.one({**job, "job": job["watcher_of"] or job["job"]})
     subject = f"the watcher of {name}" if job["watcher_of"] else name
     since = f"since {when(job['since'])}"
-    detail = f"{count(job['failures'], 'run')} {since}" if job["run"] else f"due {since}"
+    waiting = "held" if job.get("held_run") else "due"  # 0.30.0 does not send it
+    detail = f"{count(job['failures'], 'run') if job['run'] else waiting} {since}"
     yield headline(f"{subject} ({detail})", "failed" if job["run"] else "cannot start", job["why"])
     if error := job["exception"] or job["output"]:
         yield f"  {formatting.cell(error)}"

@@ -127,17 +127,22 @@ export const failingLines = (answer) => answer.failing_jobs.map(failingLine);
 function failingLine(one) {
   const job = { ...one, name: one.watcher_of ?? one.job };
   const subject = one.watcher_of ? "Its watcher" : "The job";
-  const run = one.run ?? one.stuck_run;
+  const run = one.run ?? one.stuck_run ?? one.held_run;
   const what = !one.run ? "cannot start" : one.disabled ? "failed and was disabled" : "is failing";
   return problemEntry({
     key: `failing ${one.project}/${one.job}`,
     badge: badge(one.stuck_run ? "blocked" : "failed"),
     what: [
       el("p", {}, fullyNamed(job)),
-      el("p", { class: "soft reason" }, `${subject} ${what}: `, one.watcher_of ? withCode(one.why) : withOutput(one)),
+      el(
+        "p",
+        { class: "soft reason" },
+        `${subject} ${what}: `,
+        one.watcher_of || one.held_run ? withCode(one.why) : withOutput(one),
+      ),
     ],
     since: [
-      el("p", {}, one.run ? count(one.failures, "failed run") : "Not started"),
+      el("p", {}, one.run ? count(one.failures, "failed run") : one.held_run ? "Held" : "Not started"),
       el("p", { class: "quiet small" }, "since ", time(one.since)),
     ],
     actions:

@@ -258,7 +258,7 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
-    """A continuous job or watcher whose latest run failed, or a job that is due but cannot start.
+    """A continuous job or watcher whose latest run failed, or a job that cannot start.
 
     - `watcher_of`: the job whose events it reads, if it is a watcher.
     - `failures`: how many runs have failed since the last success. `run`: the last of them; null if it cannot start.
@@ -266,6 +266,7 @@ class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
     - `why`: the cause, for people. `output`, `exception`: as in `ProblemGroupView`.
     - `command`: shows more.
     - `stuck_run`: the active run that has kept later runs from starting for 12 hours, if that is the cause.
+    - `held_run`: the run whose held changes keep the job from starting, if that is the cause. `why` says what to do.
     """
 
     project: str
@@ -281,6 +282,7 @@ class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
     output: str = ""
     exception: str = ""
     stuck_run: str | None = None
+    held_run: str | None = None
 
 
 class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,6 +14,7 @@ from agent.days.problems.census.job_needs import JobNeeds
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.deployments import stale_roots
 from agent.days.problems.freshness import is_too_old
+from agent.days.problems.held_jobs import HeldJobs
 from agent.days.problems.problem_views import ProblemReport
 from agent.days.problems.report.changed_jobs import ChangedJobs
 from agent.days.problems.report.expected_ends import UsualDurations
@@ -108,6 +109,7 @@ class Problems:
         self._stale = stale
         self._needs = JobNeeds(context, catalog)
         self.endings = Endings(context)
+        self.held_jobs = HeldJobs(catalog)
         self.gaps = GapFinder(context, catalog)
         self.gap_entries = GapEntries(catalog, self.gaps)
         self.data_days = DataDayFinder(context, catalog)
