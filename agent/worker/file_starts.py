@@ -13,7 +13,7 @@ from typing import Final
 from agent.errors import Refusal
 from agent.file_store.backends import Place, Version
 from agent.file_store.errors import NotSaveable
-from agent.file_store.manifest import Files, Held, merged
+from agent.file_store.manifest import Change, Files, Held, merged
 from agent.file_store.store import FileStore, Save, View, no_new_pieces
 from agent.jobspec.artifacts import patterns_of
 from agent.jobspec.check_names import Check, is_allowed
@@ -146,6 +146,18 @@ def released(kept: Files, held: Held, job: JobSpec) -> Files:
     if missing := [path for path in held.missing if overlaps(keep, path)]:
         raise ValueError(messages.unreleasable(job.name, held, f"prime could not store {named(missing)}"))
     try:
-        return merged(kept, {path: change for path, change in held.changes.items() if covers(keep, path)})
+        return merged(kept, {path: _held_change(kept, held, path) for path in held.changes if covers(keep, path)})
     except NotSaveable as error:
         raise ValueError(messages.unreleasable(job.name, held, error)) from error
+
+
+def _held_change(kept: Files, held: Held, path: str) -> Change:
+    """Return the change to a held path. An uploaded copy differs only in its time or mode, and is no conflict.
+
+    Two saves that have collided still conflict, because equal counters can hide a lost update.
+    """
+    change, current = held.changes[path], kept.get(path)
+    if current is None or change.after is None or covers(held.unsaved, path):
+        return change
+    is_copy = (current.kind, current.content) == (change.after.kind, change.after.content)
+    return Change(current, change.after) if is_copy else change

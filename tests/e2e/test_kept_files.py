@@ -80,6 +80,14 @@ class Project:
         attempts = (attempt for instance in run["instances"] for attempt in instance["attempts"])
         return run["state"] if run["state"] == "success" else "\n".join(one["message"] for one in attempts)
 
+    def problems(self) -> dict:
+        done = self.prime("problems", "--project", self.name, "--strict", "-o", "json")
+        assert done.code == bool(done.json()["findings"])
+        return done.json()
+
+    def counts(self) -> dict[str, int]:
+        return {finding["kind"]: finding["count"] for finding in self.problems()["findings"]}
+
     def files(self, *words: str) -> list[str]:
         return [file["path"] for file in self.must("files", "list", *words, "-o", "json").json()["files"]]
 
@@ -126,6 +134,75 @@ def test_a_run_that_was_held_back_can_be_retried_with_its_own_version_once_the_j
     project.must("run", "retry", run_id)
     project.must("run", "wait", run_id)
     assert (project.run("send"), "".join(project.seen)) == ("success", counts)
+
+
+def test_a_held_job_is_a_problem_until_the_applied_job_settles_its_changes(project):
+    project.apply(send={"run": SEND})
+    project.run("send")
+    [held] = project.problems()["failing_jobs"]
+    assert (held["job"], "`keep: [sent.txt]`" in held["why"], bool(held["held_run"])) == ("send", True, True)
+    assert "`prime files rm --held send`" in project.must("problems", "--project", project.name).out
+    project.must(*held["command"].split()[1:])
+    project.apply(send=SENDS)
+    assert project.counts() == {}
+
+
+def test_a_held_job_is_not_listed_beside_the_ticks_that_it_has_failed(project):
+    schedule = {"interval": "0 2 * * *", "start_date": "2024-03-01", "end_date": "2024-03-03"}
+    project.apply(send={"run": SEND, "behavior": {"needs_ticks": "all"}, "schedule": schedule, "window": "1d"})
+    project.run("send")
+    assert project.counts() == {"failing_jobs": 1}
+    project.prime("backfill", "send", "--day", "2024-03-01", "--yes", "--wait")
+    assert project.counts() == {"missing": 1}
+    project.must("problems", "dismiss", "--problem", project.problems()["problems"][0]["id"], "--reason", "unused")
+    assert project.counts() == {"failing_jobs": 1}
+
+
+@pytest.mark.parametrize(("more", "seen"), [("", ["1", "2"]), ("another\n", ["1"])])
+def test_an_uploaded_copy_of_a_held_file_conflicts_only_if_it_differs(project, more, seen):
+    project.apply(send={"run": SEND})
+    project.run("send")
+    project.must("files", "get", "--held", "send", "--dir", "../held")
+    copy = project.folder.parent / "held/sent.txt"
+    copy.write_text(copy.read_text() + more)
+    project.must("files", "put", copy, "sent.txt")
+    project.apply(send=SENDS)
+    project.run("send")
+    assert project.seen == seen
+
+
+def test_a_job_that_is_recreated_in_another_namespace_does_not_leave_its_files_behind(project):
+    def place(namespace: str, name: str) -> None:
+        job = {"version": 3, "name": name, "owner": "me", "env": {"SEEN": str(project.log)}, **SENDS}
+        write(project.folder, {f"{namespace}/{name}/job.yaml": json.dumps(job)})
+
+    namespaces = [{"name": name, "job": {"path": name}} for name in ("one", "two", "three")]
+    settings = json.dumps({"project": project.name, "namespaces": namespaces})
+    write(project.folder, {"prime.yaml": settings, "two/README": "", "three/README": ""})
+    place("one", "send")
+    project.must("job", "apply")
+    project.run("send")
+    place("three", "other")  # the files in `one` are in use, so they are not this job's
+    project.must("job", "apply")
+    project.must("job", "delete", "send")
+    (project.folder / "one/send").rename(project.folder / "two/send")
+    refused = project.prime("job", "apply")
+    assert (refused.code, "namespace one" in refused.err) == (4, True)
+    project.must("files", "get", "--namespace", "one", "--dir", "../copy")
+    project.must("files", "put", "../copy/sent.txt", "sent.txt", "--namespace", "two")
+    project.must("job", "apply")
+    assert (project.run("send"), project.seen) == ("success", ["1", "2"])
+
+
+def test_the_settings_alone_cannot_enlarge_the_pool_of_two_writers(project):
+    jobs = dict.fromkeys(("send", "mail"), SENDS | {"pool": "sent"})
+    project.apply({"pool.sent": 1}, **jobs)
+    project.write({"pool.sent": 2}, **jobs)
+    refused = project.prime("project", "apply")
+    assert (refused.code, "keeps sent.txt too" in refused.err) == (4, True)
+    project.write({"pool.sent": 1, "pool.other": 2}, **jobs)
+    project.must("project", "apply")
+    project.apply({"pool.sent": 2}, send=jobs["send"], mail={"run": "true"})
 
 
 def test_a_held_step_does_not_advise_a_mark_that_would_skip_the_later_steps(project):
@@ -389,9 +466,10 @@ def test_a_clean_checkout_does_not_take_away_the_files_that_a_kept_folder_began_
 
 def test_an_uploaded_clone_has_its_history(project):
     project.write(send=SENDS)
-    write(project.folder.parent, {"clone/.git/HEAD": "main", "clone/.tmp": ""})
+    write(project.folder.parent, {"clone/.git/HEAD": "main", "clone/.tmp": "", "clone/.tmpl": "", "clone/q-shm": ""})
+    write(project.folder.parent, {"clone/.venv/pyvenv.cfg": "", "clone/a.db-shm": "", "clone/a.db-wal": ""})
     project.must("files", "put", "../clone", "clone")
-    assert project.files() == ["clone", "clone/.git", "clone/.git/HEAD"]
+    assert project.files() == ["clone", "clone/.git", "clone/.git/HEAD", "clone/.tmpl", "clone/q-shm"]
 
 
 def test_an_experiment_neither_saves_files_nor_holds_its_job(project):

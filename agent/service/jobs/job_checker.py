@@ -35,6 +35,7 @@ from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import (
     JobResources,
     Project,
+    Role,
 )
 from agent.runtable.table import Table
 from agent.security.keyring import SecretError
@@ -126,9 +127,12 @@ class JobChecker:
         checked.warnings[:] = dict.fromkeys(checked.warnings)  # several jobs may report the same one in a this.yaml
         if has_errors(checked.warnings):
             raise invalid(checked.warnings)
+        if errors := await LinkedJobs(self._catalog, project).pool_errors({*checked.blobs, *changes.deleted}):
+            raise invalid(errors)
         if checked.blobs:
+            readable = Reach.of(caller.rights, Role.USER)
             linked = LinkedJobs(self._catalog, project)
-            errors = await linked.errors([*checked.blobs.values()], checked.namespaces, changes.deleted)
+            errors = await linked.errors([*checked.blobs.values()], checked.namespaces, changes.deleted, readable)
             if errors := errors or await self._shared_tables(project, checked, caller):
                 raise invalid(errors)
         checked.verdicts.update(zip(checked.verdicts, within_budget([*checked.verdicts.values()]), strict=True))

@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
+from agent.file_store.backends import Place
 from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.checks.trigger_checks import Links
 from agent.jobspec.errors import Problem
@@ -20,6 +21,7 @@ from agent.lineage.job_keys import key_meant, path_of, record_of, schedule_of
 from agent.lineage.partitions import family_key
 from agent.project.checks.between.all_checks import concerns_readers, errors_between, warnings_between
 from agent.project.checks.between.job_set import Finding, JobSet, LinkedJob
+from agent.project.checks.between.kept_paths import shared_kept_paths
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs
 from agent.runtable.rows.catalog_rows import Job
@@ -29,7 +31,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.entry_failures import hidden_failure_problem
 from agent.service.jobs.job_validation import placed
-from agent.service.jobs.kept_moves import move_problem
+from agent.service.jobs.kept_moves import move_problem, recreation_problem
 from agent.service.jobs.kept_takeovers import takeover_findings
 from agent.service.schedules.terms import followed_key
 from agent.store.errors import BlobError
@@ -50,19 +52,17 @@ class LinkedJobs:
         self._jobs: dict[JobKey, LinkedJob] = {}
 
     async def errors(
-        self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str], deleted: Collection[str] = ()
+        self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str], deleted: Collection[str], readable: Reach
     ) -> list[Problem]:
         """Return the reasons why new versions of jobs do not fit the applied ones.
 
         namespaces: by name. deleted: the jobs that the same apply deletes, whose kept files another job may take over.
+        readable: where the caller may list kept files.
         """
         table, project = self._table, self._project
         jobs = await self.before_apply(blobs, namespaces)
         if any(blob.job.keep for blob in blobs):
-            rows = table.rows.jobs.get(project, {}).items()
-            await self._load(
-                [(project, name) for name, row in rows if row.keep and name not in deleted], lambda _key: ()
-            )
+            await self._load_keepers(deleted)
         jobs = replace(jobs, renamed=await self._load_around_entries(blobs, deleted))
         has_triggers = table.rows.triggered or any(blob.job.trigger or blob.job.schedule.continuous for blob in blobs)
         applied = families.definitions(table.rows, project) if has_triggers else {}
@@ -73,9 +73,28 @@ class LinkedJobs:
             moves = row is not None and row.namespace != namespace and (project, name) in jobs.checked
             if row and moves and (problem := await move_problem(self._catalog.file_store, project, name, row)):
                 found.append(Finding(name, problem))
+        for job in (blob.job for blob in blobs if not self._catalog.defined(project, blob.job.name)):
+            place = Place(project, namespaces[job.name])
+            if job.keep and (problem := await recreation_problem(self._catalog, place, job.keep, deleted, readable)):
+                found.append(Finding(job.name, problem))
         found += await takeover_findings(self._catalog, project, [blob.job for blob in blobs], namespaces, deleted)
         hidden = ((blob.job.name, hidden_failure_problem(table, project, blob.job)) for blob in blobs)
         return self._placed([*found, *(Finding(name, problem) for name, problem in hidden if problem)])
+
+    async def pool_errors(self, replaced: Collection[str]) -> list[Problem]:
+        """Return the reasons why applied jobs do not fit new pools. replaced: those that the apply sends or deletes."""
+        project = self._project
+        pools = self._catalog.settings(project).pools
+        if project not in self._table.rows.projects or pools == self._table.rows.projects[project].pools:
+            return []
+        await self._load_keepers(replaced)
+        jobs = JobSet(project, list(self._jobs), self._jobs, moment(self._table.rows.time_ms), pools)
+        return self._placed(shared_kept_paths(jobs))
+
+    async def _load_keepers(self, left_out: Collection[str]) -> None:
+        rows = self._table.rows.jobs.get(self._project, {}).items()
+        keepers = [(self._project, name) for name, row in rows if row.keep and name not in left_out]
+        await self._load(keepers, lambda _key: ())
 
     async def _load_around_entries(self, blobs: Sequence[JobBlob], deleted: Collection[str]) -> dict[JobKey, JobKey]:
         """Load the jobs for `entry_dependencies`, and return `JobSet.renamed`."""

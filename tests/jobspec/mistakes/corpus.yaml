@@ -468,6 +468,8 @@ Git in another folder from Python: {job: *python, files: {a.py: "subprocess.run(
 Git with a checkout on the host: {run: "git -C /srv/shop log -1; echo run git pull first"}
 Git that only compares two files: {run: git diff --quiet --no-index old.csv new.csv}
 Git after changing to a checkout: {run: cd /srv/shop && git pull}
+Git in a folder that another job may keep: {run: cd hist; git status}
+Git in one of the job's folders: {run: cd sql; git status, files: *queries, warnings: [missing_repository]}
 Git after a clone:
   job:
     workdir: shared

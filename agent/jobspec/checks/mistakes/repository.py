@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterator
 from typing import Final
@@ -24,6 +25,7 @@ _FINDS_REPOSITORY: Final = re.compile(
     r"\bgit\s+(?:clone|init)\b|\bgh\s+repo\s+clone\b|\bGIT_DIR\b"
     r"""|\b(?:cd|pushd) +"?(?:[/~]|\$(?!\(dirname|\{0))"""  # not to the script's own folder
 )
+_ENTERS_FOLDER: Final = re.compile(r"""\b(?:cd|pushd) +["']?(?:\./)?(\w[\w./-]*)""")
 
 
 def missing_repository(code: JobCode) -> Iterator[Problem]:
@@ -33,7 +35,7 @@ def missing_repository(code: JobCode) -> Iterator[Problem]:
         is_local = supports_workdir(code.bundle.plugins[spec.name]) and executor_of(code.bundle, spec) == "process"
         if is_local and "GIT_DIR" not in written_config(code.job, spec) and code.may_mention(spec, "git"):
             parts[path] = code.parts_run_by(spec)
-    if any(map(_may_find_repository, (part for some in parts.values() for part in some))):
+    if any(_may_find_repository(code, part) for some in parts.values() for part in some):
         return
     for path, some in parts.items():
         for part in some:
@@ -43,5 +45,9 @@ def missing_repository(code: JobCode) -> Iterator[Problem]:
                 yield warning_of(Check.MISSING_REPOSITORY, path, message, hint)
 
 
-def _may_find_repository(part: Part) -> bool:
+def _may_find_repository(code: JobCode, part: Part) -> bool:
+    folders = (f"/{posixpath.normpath(folder)}/" for folder in _ENTERS_FOLDER.findall(part.commands))
+    paths = (*code.file_paths, *code.asset_paths)
+    if any(all(folder not in f"/{path}" for path in paths) for folder in folders):  # it may be a kept clone
+        return True
     return bool(_FINDS_REPOSITORY.search(part.commands)) or not part.names.isdisjoint({"chdir", "cwd", "clone_from"})

@@ -12,6 +12,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
+from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.linked_jobs import LinkedJobs
@@ -27,9 +28,10 @@ async def foreseen_rejections(
     blobs: Sequence[JobBlob],
     namespaces: Mapping[str, str],
     deleted: Collection[str],
+    readable: Reach,
 ) -> list[Problem]:
-    """Check planned jobs against the applied ones and the cluster. `namespaces` has that of each job, by name."""
-    problems = await LinkedJobs(catalog, project).errors(blobs, namespaces, deleted)
+    """Check planned jobs against the applied ones and the cluster. The arguments are as in `LinkedJobs.errors`."""
+    problems = await LinkedJobs(catalog, project).errors(blobs, namespaces, deleted, readable)
     async for blob in in_slices(blobs):
         name = blob.job.name
         try:

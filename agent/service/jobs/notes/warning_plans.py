@@ -125,7 +125,8 @@ class WarningPlan:
         jobs = [blob.job for blob in parsed]
         watching = await generated_watchers.changes(self._context, catalog, project, jobs, namespaces)
         replaced = Replaced.of(catalog.table, project, blobs)
-        rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces, deleted)
+        readable = Reach.of(self._caller.rights, Role.USER)
+        rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces, deleted, readable)
         if planned:
             catalog = await self._catalog_after(planned, parsed, settings)
 
