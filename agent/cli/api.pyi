@@ -1437,6 +1437,7 @@ class NewDefaultView(TypedDict, closed=True):
 
 class NewDefaultsAnswer(TypedDict, closed=True):
     defaults: list[NewDefaultView]
+    jobs: list[str]
     meta: MetaView
 
 class NewSession(TypedDict, closed=True):
@@ -1689,7 +1690,7 @@ class PlannedJobView(TypedDict, closed=True):
     old_models: OldModelsView | None
     warnings: list[str]
     preview: str
-    new_defaults: list[str]
+    new_defaults: list[NewDefaultView]
 
 class PlannedModelView(TypedDict, closed=True):
     project: str

@@ -23,16 +23,17 @@ from agent.jobspec.intervals import rule_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, StepSpec, TaskSpec
 from agent.jobspec.project_files import is_inline
-from agent.jobspec.python_calls import has_argument, has_sources, is_dag, is_from_airflow
+from agent.jobspec.python_calls import converts_items, has_argument, has_sources, is_dag, is_from_airflow
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
 from agent.jobspec.window_lengths import has_length
 from agent.jobspec.workdir import has_workspace, supports_workdir
+from agent.migrations import reapply
 from agent.migrations.old_attempts import may_leave_files, may_leave_processes, may_mask_artifacts
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_dags import may_ignore_dag_settings
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_files import has_caret, may_edit_event_file, with_literal_carets
-from agent.migrations.old_json import has_inexact_number, has_yaml_literal
+from agent.migrations.old_json import has_inexact_number, has_yaml_literal, loses_strings
 from agent.migrations.old_repairs import has_undeclared_teardown, may_add_batches, may_read_one_end
 from agent.migrations.old_schedules import (
     has_untracked_gaps,
@@ -50,9 +51,8 @@ from agent.migrations.old_warehouses import (
     may_select_nothing,
     with_ambiguous_percent,
 )
+from agent.migrations.reapply import Reapply
 
-_CONVERTED_ITEM: Final = re.compile(r'\{\{ "\[.*(\\u007b|\.0\b|\b(True|TRUE|False|FALSE)\b)')
-"""A `for_each` list that was stored as JSON, with a template, a number such as 4.0, or a boolean as a string."""
 _WINDOW_END: Final = re.compile(r"\b(DEND|END_DATE)\b")
 
 
@@ -62,21 +62,33 @@ class Change(NamedTuple):
     Attributes:
         text: what an affected job does once it is applied again.
         hint: what to write in its files to avoid that.
+        affects: whether it may change a job, as far as the stored job shows.
         spell_out: returns a bundle that behaves as before. None if the stored job needs no conversion.
         concerns: rules a job out by what only its blob records, such as the kind of its file.
+        confirms: rules a job out by comparing it with the one that replaces it.
+        reveals: finds a job by that comparison, whatever `affects` says.
     """
 
     name: str
     text: str
     hint: str
-    affects: Callable[[Bundle], bool]
+    affects: Callable[[Bundle], bool] = lambda _bundle: False
     spell_out: Callable[[Bundle], Bundle] | None = None
     concerns: Callable[[JobBlob], bool] = lambda _blob: True
+    confirms: Callable[[Reapply], bool] = lambda _job: True
+    reveals: Callable[[Reapply], bool] = lambda _job: False
 
 
 def changes_of(bundle: Bundle) -> list[Change]:
-    """Return the new defaults that a stored job would get if its unchanged files were applied."""
+    """Return the new defaults that a stored job may get at its next apply, as far as it shows them."""
     return [change for change in changes_since(bundle.job) if change.affects(bundle)]
+
+
+def changes_by(job: Reapply, applied: JobBlob) -> list[Change]:
+    """Return the new defaults that an apply gives a stored job."""
+    suspected = [change for change in changes_of(job.stored) if change.concerns(applied)]
+    changes = changes_since(job.stored.job)
+    return [change for change in changes if (change in suspected and change.confirms(job)) or change.reveals(job)]
 
 
 def changes_since(job: JobSpec) -> tuple[Change, ...]:
@@ -166,11 +178,6 @@ def _has_plain_steps(bundle: Bundle) -> bool:
     return bool(bundle.job.steps) and not has_sources(bundle.job)
 
 
-def _has_converted_items(bundle: Bundle) -> bool:
-    tasks = () if has_sources(bundle.job) else tasks_of(bundle.job).values()
-    return any(_CONVERTED_ITEM.match(text) for task in tasks if task.for_each for text in task.for_each.values)
-
-
 def _gets_tz(bundle: Bundle) -> bool:
     """Return whether a job's tasks would get TZ."""
     return any(task_zone(bundle, spec) for _path, spec in written_instances(bundle.job))
@@ -190,6 +197,10 @@ def _may_read_an_empty_window(bundle: Bundle) -> bool:
         return False
     tasks = (task for task in tasks_of(job).values() if bundle.plugins[task.name].is_primes)
     return any(_WINDOW_END.search(text) for task in tasks for text in written_config(job, task).values())
+
+
+def _loses_strings(job: Reapply) -> bool:
+    return loses_strings(job.stored.job, job.planned)
 
 
 def _allowing(check: Check) -> Callable[[Bundle], Bundle]:
@@ -281,6 +292,7 @@ _OF_LEVEL_27: Final = (
         "put the value in quotes",
         has_yaml_literal,
         concerns=lambda blob: is_inline(blob.path) or "#" not in blob.path,  # Python and DAG files have no YAML
+        confirms=_loses_strings,
     ),
     Change(
         "inline_json_numbers",
@@ -288,6 +300,7 @@ _OF_LEVEL_27: Final = (
         "put the value in quotes",
         has_inexact_number,
         concerns=lambda blob: is_inline(blob.path),
+        confirms=_loses_strings,
     ),
     Change(
         "own_datetime_defaults",
@@ -306,18 +319,63 @@ _OF_LEVEL_27: Final = (
         "a job with `after` takes the window and time zone that it lacks from that job, and then needs every tick",
         "set its own window and `location`, or `window: null`",
         lambda bundle: bool(bundle.job.schedule.after),
+        confirms=reapply.inherits_timing,
+    ),
+    Change(
+        "top_level_window",
+        "a size as `window` at the top of a `job.yaml` or `this.yaml` takes effect, so the task gets other dates",
+        "remove that key",
+        reveals=reapply.gets_window_size,
+    ),
+    Change(
+        "top_level_notify",
+        "a list of channels as `notify` at the top of a `job.yaml` or `this.yaml` takes effect",
+        "remove that key",
+        reveals=reapply.gets_channels,
+    ),
+    Change(
+        "whole_project",
+        "a job without `files` gets the whole project, because its code reads a path that exists there",
+        "set `allow: [unsent_file]`",
+        reveals=reapply.gets_whole_project,
+    ),
+    Change(
+        "empty_folders",
+        "the empty folders in `files` are uploaded, so listings include them and a plain `mkdir` fails",
+        "list those folders in `.primeignore`, or use `mkdir -p`",
+        reveals=reapply.gets_empty_folders,
+    ),
+    Change(
+        "file_times",
+        "once a job's `files` change, they have the time of that apply instead of the time of each attempt",
+        "`touch` the files whose age the task tests",
+        reveals=reapply.may_read_file_times,
+    ),
+    Change(
+        "logs_are_artifacts",
+        "a `*.log` file that the job only writes is saved as an artifact, and the whole project leaves out your copy",
+        "set `artifacts: []`, or `allow: [new_files]`",
+        reveals=reapply.gets_log_artifacts,
     ),
     Change(
         "serial_refreshes",
         "a scheduled job without a window runs one at a time, and queues only its latest tick",
         "set `behavior: {overlap: allow}`",
         may_overlap_refreshes,
+        confirms=reapply.takes_turns,
+    ),
+    Change(
+        "refresh_is_rebuild",
+        "a scheduled job without a window is a full rebuild, so reloading a day above it makes its readers stale",
+        "give it a `window` if each run loads a different period",
+        reveals=reapply.becomes_rebuild,
     ),
     Change(
         "awaits_disabled_jobs",
         "a run waits for the ticks that a disabled upstream job leaves out, if that job needs every tick",
         "set `disabled: met` on the dependency",
         may_pass_disabled_job,
+        confirms=reapply.has_default_dependency,
     ),
     Change(
         "gaps_are_tracked",
@@ -342,12 +400,13 @@ _OF_LEVEL_27: Final = (
         "steps inherit the `task` keys of a `this.yaml`, such as `env`, `timeout` and `config`",
         "move those keys to the jobs that need them",
         _has_plain_steps,
+        confirms=reapply.steps_get_keys,
     ),
     Change(
         "items_as_written",
         "a `for_each` list in YAML renders its templates, keeps numbers such as 4.0, and reads `False` as a boolean",
         "write each item as the task should receive it",
-        _has_converted_items,
+        reveals=reapply.gets_other_items,
     ),
     Change(
         "background_work_fails",
@@ -390,12 +449,15 @@ _OF_LEVEL_27: Final = (
         "set TZ in `env` to the zone that the code expects",
         _gets_tz,
         lambda bundle: replace(bundle, keeps_host_zone=True),
+        reveals=lambda job: _gets_tz(reapply.with_planned_zone(job)),
     ),
     Change(
         "converted_arguments",
         "a function's params, item and partition key are converted to their annotations, such as `list[date]` or `int`",
         "annotate the argument with the type that the function handles, such as `str`",
         _may_ignore_annotations,
+        confirms=reapply.gets_other_arguments,
+        reveals=lambda job: converts_items(job.planned) and reapply.gets_other_arguments(job),
     ),
     Change(
         "inner_failures",
@@ -410,6 +472,7 @@ _OF_LEVEL_27: Final = (
         "print the value with `shellQuote`, or with `print` if it is meant as code, or set `allow: [changed_value]`",
         may_change_a_value,
         _allowing(Check.CHANGED_VALUE),
+        confirms=lambda job: may_change_a_value(reapply.without_plain_assets(job)),
     ),
     Change(
         "empty_window_rejected",
@@ -444,6 +507,7 @@ _OF_LEVEL_27: Final = (
         "use an absolute path, or set `allow: [new_files]`",
         may_export_to_folder,
         _allowing(Check.NEW_FILES),
+        confirms=reapply.may_have_export,
     ),
     Change(
         "scratch_database_fails",

@@ -1,12 +1,13 @@
 """The numbers and booleans in JSON values that 0.30.0 and earlier stored as strings.
 
-A stored string does not say whether it was quoted, so these checks also find some jobs that will stay the same.
+A stored string does not say whether it was quoted, so only `loses_strings` can tell whether a job really changes.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
@@ -26,6 +27,11 @@ def has_inexact_number(bundle: Bundle) -> bool:
     """Return whether a string is a number that an inline job did not convert, such as `1e-3`, `1.10` or a long ID."""
     literals = (text for text in _strings_of(bundle.job) if literal_of(text) == text)
     return not all(_KEPT_INLINE.fullmatch(text) and json.dumps(json.loads(text)) == text for text in literals)
+
+
+def loses_strings(before: JobSpec, after: JobSpec) -> bool:
+    """Return whether a job's JSON values have fewer strings than before. A value in quotes stays a string."""
+    return bool(Counter(_strings_of(before)) - Counter(_strings_of(after)))
 
 
 def _strings_of(job: JobSpec) -> Iterator[str]:

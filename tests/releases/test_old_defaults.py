@@ -146,7 +146,19 @@ UNAFFECTED = {
 OTHERS = {"function": Case({}, "p function True", instance="python")}
 DAILY = shell("true", schedule={"start_date": "2026-03-01", "end_date": "2026-03-03", "interval": "0 2 * * *"})
 DAILY["task"]["window"] = {"size": "1d"}
-AFFECTED = sorted([*CASES, *OTHERS, "daily", "family", "load", "report", "staged", "versions"])
+STEP = {"steps": {"one": {"task": "shell", "config": {"SCRIPT": "true"}}}, "edition": 2027}
+COMPARED = {  # path below jobs/: its keys, and the new defaults that only a comparison with its files shows
+    "top-window": (UNAFFECTED["optimus"].keys | {"window": "1d"}, {"top_level_window"}),
+    "top-notify": (shell("true", notify=["slack://#data"], edition=2027), {"top_level_notify"}),
+    "unsent": (shell("ls data/*.csv || true", edition=2027), {"whole_project"}),
+    "folders": (shell("find data", files=["data"], edition=2027), {"empty_folders", "file_times"}),
+    "logs": (shell("echo a > run.log", edition=2027), {"logs_are_artifacts"}),
+    "follower": (shell("true", schedule={"after": "daily"}, edition=2027), {"inherited_window"}),
+    "steps": (STEP, set()),
+    "team/shared": (STEP, {"steps_inherit_task"}),
+}
+SCRIPTS = ["top-notify", "unsent", "folders", "logs", "follower", "steps", "shared"]
+AFFECTED = sorted([*CASES, *OTHERS, *SCRIPTS, "daily", "family", "load", "report", "staged", "versions"])
 
 
 def versioned(code):
@@ -181,7 +193,7 @@ class Site:
         )
 
     def write_job(self, name, keys):
-        self.write(f"jobs/{name}/job.yaml", {"version": 3, "name": name, "owner": "tests", **keys})
+        self.write(f"jobs/{name}/job.yaml", {"version": 3, "name": Path(name).name, "owner": "tests", **keys})
 
     def prime(self, *words):
         return prime("--host", self.agent.url, *words, folder=self.folder)
@@ -227,6 +239,10 @@ def stored(tmp_path_factory, released):
         site.write_job(name, case.keys)
         for asset, text in (case.assets or {}).items():
             site.write(f"jobs/{name}/assets/{asset}", text)
+    for name, (keys, _defaults) in COMPARED.items():
+        site.write_job(name, keys)
+    site.write("jobs/team/this.yaml", {"task": {"env": {"REGION": "eu"}}})
+    (site.folder / "data/empty").mkdir()
     site.write_job("daily", DAILY)
     site.write_job("versions", versioned("first"))
     site.write_job("staged", staged("false"))
@@ -317,11 +333,20 @@ def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
     assert client.get(path("projects", "p"))["variables"] == {"REGION": "eu"} | PADDED
     assert site.prime("job", "apply", "jobs/optimus").code == 0
 
-    assert site.prime("job", "apply", "--accept-defaults", "--leave", "report").code == 0
+    assert site.prime("job", "apply", "--accept-defaults", "--leave", "report", "--leave", "follower").code == 0
     assert plans.keys().isdisjoint(old_defaults(site))
     assert site.output(site.start_run("continues"))[0] == "failed"
     assert [job["job"] for job in client.get(path("projects", "p", "old-code"))["jobs"]] == ["p/versions"]
-    assert site.prime("job", "apply", "--force", "--leave", "report").code == 0
+    assert site.prime("job", "apply", "--force", "--leave", "report", "--leave", "follower").code == 0
+
+
+def test_the_stop_names_the_changes_that_only_the_files_show(site):
+    for place, (_keys, expected) in COMPARED.items():
+        (plan,) = json.loads(site.prime("job", "plan", f"jobs/{place}", "-o", "json").out)["jobs"]
+        named = {default["name"] for default in plan["new_defaults"]}
+        assert named - {"background_work_fails", "left_files_hold"} == expected, place
+    stopped = site.prime("job", "apply", "jobs/top-window")  # the stored job alone shows no change
+    assert (stopped.code, "top_level_window" in stopped.err) == (4, True)
 
 
 def test_the_first_plan_shows_no_edits_in_untouched_jobs(site):
@@ -354,12 +379,13 @@ def test_a_revert_gives_a_job_with_an_edition_its_code_version_back(site):
     assert site.agent.client().get(path("projects", "p", "old-code"))["jobs"] == []
 
 
-def test_an_api_client_must_accept_the_defaults_too(site):
+@pytest.mark.parametrize("job", ["continues", "top-window"])
+def test_an_api_client_must_accept_the_defaults_too(site, job):
     route = path("projects", "p", "namespaces", "n", "jobs")
-    body = {"specs": [{"path": "job.yaml", "yaml": (site.folder / "jobs/continues/job.yaml").read_text()}]}
+    body = {"specs": [{"path": "job.yaml", "yaml": (site.folder / f"jobs/{job}/job.yaml").read_text()}]}
     client = site.agent.client()
     client.post(route, body | {"dry_run": True})
     with pytest.raises(Refused) as refused:
         client.post(route, body)
     assert (refused.value.status, refused.value.code) == (409, "new_defaults")
-    assert client.post(route, body | {"accept_defaults": True})["jobs"] == ["continues"]
+    assert client.post(route, body | {"accept_defaults": True})["jobs"] == [job]

@@ -131,14 +131,14 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
 
 
 async def _with_old_defaults(request: web.Request, scope: Scope) -> list[str]:
-    """Return the jobs in a scope, as `project/job`, whose next apply needs `--accept-defaults`."""
+    """Return the jobs in a scope, as `project/job`, whose next apply may need `--accept-defaults`."""
     service = context_of(request).service
     table = service.context.replica.table
     paths = []
     for project in reach(request).projects_of(table):
         if scope.project in (None, project):
-            names = await service.applier.old_defaults.of_project(project, reach(request))
-            paths += [f"{project}/{name}" for name in names]
+            changes = await service.applier.old_defaults.of_project(project, reach(request))
+            paths += [f"{project}/{name}" for name, of_job in changes.items() if of_job]
     return [path for path in paths if scope.has(table, path)]
 
 

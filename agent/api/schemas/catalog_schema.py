@@ -33,7 +33,7 @@ class JobsBody(Request, frozen=True):
     - `unchanged`: further jobs of this apply that need no files: the `digest` of each by its name, from
       `findUnchangedJobs`. If one has changed meanwhile, the request is refused with `jobs_changed`.
     - `prune_partitions`: end the keys that are no longer in the fixed `partitions` lists of these jobs.
-    - `accept_defaults`: jobs from an earlier release may get the new defaults that `listNewDefaults` lists. Otherwise
+    - `accept_defaults`: jobs from an earlier release may get the new defaults that `planJobs` lists. Otherwise
       the request is refused with `new_defaults`.
     """
 

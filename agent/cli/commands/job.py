@@ -439,9 +439,9 @@ def apply(
     """Deploy the project's settings, plugins and jobs, or only the jobs under PATH. It stores everything or nothing."""
     from agent.cli.project import apply as applying
     from agent.cli.project.job_selection import read_jobs
-    from agent.cli.project.new_defaults import new_defaults, stop_for
+    from agent.cli.project.new_defaults import has_old_jobs, stop_for_defaults
     from agent.cli.project.older_agent import refuse_ignored_keywords
-    from agent.cli.project.plan import confirm_deletions, told
+    from agent.cli.project.plan import confirm_deletions, job_plans, told
     from agent.cli.project.project_settings import applied_settings
 
     if file is not None and where != Path():
@@ -453,11 +453,10 @@ def apply(
     name = folder.valid_project.name
     selection = read_jobs(client, folder, where, force=force)
     refuse_ignored_keywords(client, selection.jobs)
-    defaults = new_defaults(client, selection)
-    if defaults and not accept_defaults:
-        stop_for(defaults)
     before = applied_settings(client, folder, consistent=True)
     new_settings = applying.settings_body(before, folder, selection.own, switch=switches())
+    if not accept_defaults and has_old_jobs(client, selection):
+        stop_for_defaults(job_plans(client, selection, before))
     removed = RemovedJobs(client, selection, where, leave)
     pruned = confirm_deletions(client, selection, removed, yes=yes) if prune else {}
     if objection := removed.objection(pruned):
@@ -470,7 +469,7 @@ def apply(
         "skipped": applying.skipped_jobs(before, client, selection),
         "move": move,
         "prune_partitions": prune,
-        "accept_defaults": bool(defaults),
+        "accept_defaults": accept_defaults,
         **applying.git_state(folder),
     }
     response = applying.deploy(client, selection, body)

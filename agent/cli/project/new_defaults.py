@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import REFUSED, count, fail
 from agent.cli.terminal import formatting
@@ -18,26 +18,30 @@ if TYPE_CHECKING:
 JOBS_NAMED_MAX: Final = 20  # for each default
 
 
-def new_defaults(client: api.Client, selection: Selection) -> list[api.NewDefaultView]:
-    """Return the new defaults that applying the selected jobs would give them."""
-    defaults: list[api.NewDefaultView] = []
+def has_old_jobs(client: api.Client, selection: Selection) -> bool:
+    """Return whether the apply replaces a job that an earlier release stored."""
+    old: list[str] = []
     with suppress_refused(HTTPStatus.NOT_FOUND):  # the project is new, or the agent runs 0.30.0
         url: Final = ("projects", selection.folder.valid_project.name, "new-defaults")
-        defaults = client.get(url, consistent=True)["defaults"]
-    selected = set(map(selection.name_of, selection.jobs)) if defaults else set()
-    for default in defaults:
-        default["jobs"] = [name for name in default["jobs"] if name in selected]
-    return [default for default in defaults if default["jobs"]]
+        old = client.get(url, consistent=True)["jobs"]
+    return bool(old) and not set(old).isdisjoint(map(selection.name_of, selection.changed))
 
 
-def stop_for(defaults: Sequence[api.NewDefaultView]) -> NoReturn:
-    """Print each difference, and exit."""
-    jobs = {name for default in defaults for name in default["jobs"]}
-    formatting.note("\n".join(_lines(defaults)))
+def stop_for_defaults(plans: Iterable[api.PlannedJobView]) -> None:
+    """Print the new defaults in these plans, and exit if there are any."""
+    defaults: dict[str, api.NewDefaultView] = {}
+    for plan in sorted(plans, key=lambda plan: plan["name"]):
+        for default in plan["new_defaults"]:
+            defaults.setdefault(default["name"], {**default, "jobs": []})["jobs"].append(plan["name"])
+    if not defaults:
+        return
+    jobs = {name for default in defaults.values() for name in default["jobs"]}
+    widest_first = sorted(defaults.values(), key=lambda default: -len(default["jobs"]))  # the rare ones stay on screen
+    formatting.note("\n".join(_lines(widest_first)))
     fail(
         f"nothing was applied, because {count(len(jobs), 'job')} from an earlier release would get these new defaults",
         REFUSED,
-        hint="edit jobs that rely on an old default (they stay in this list), then apply with --accept-defaults",
+        hint="edit jobs that rely on an old default (most stay in this list), then apply with --accept-defaults",
     )
 
 

@@ -197,6 +197,11 @@ def _planned(client: api.Client, selection: Selection, more: api.WarningPlanBody
     return found
 
 
+def job_plans(client: api.Client, selection: Selection, before: api.ProjectView | None) -> list[api.PlannedJobView]:
+    """Return the plans of the jobs that may have changed. before: the applied settings."""
+    return _planned(client, selection, _newer_fields(client, selection, before))
+
+
 def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
     """Yield the plans of the jobs that were not sent."""
     for job in selection.unchanged.values():
@@ -378,8 +383,8 @@ def _details(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) 
     # The code says what new files mean for the job, and their hashes would not.
     values = [one for one in job["changes"] if one["what"] not in job["texts"] and not _is_of_files(one)]
     yield from _values(values)
-    for text in job.get("new_defaults", ()):  # 0.30.0 sends none
-        yield f"    needs --accept-defaults: {plain(text)}"
+    for default in job.get("new_defaults", ()):  # 0.30.0 sends none
+        yield f"    needs --accept-defaults: {plain(default['text'])}"
     if moved := job["window"]:
         yield f"    the window changes: tick {moved['tick']} will cover {moved['after']} instead of {moved['before']}"
     if job["renamed_to"]:

@@ -291,7 +291,7 @@ class Apply:
             await refuse_dropped_files(planning.archives, checked.ignored, checked.blobs.values(), applied)
         if changes.dry_run:
             return checked
-        await self._applier.old_defaults.refuse_changes(project, () if changes.accept_defaults else checked.blobs)
+        await self._applier.old_defaults.refuse_changes(project, {} if changes.accept_defaults else checked.blobs)
         for name, namespace in () if changes.move else checked.namespaces.items():
             refuse_other_namespace(self._table, project, namespace, [name])
         await refuse_skipped_readers(planning, project, changes.skipped, self._reach)

@@ -65,7 +65,7 @@ from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.service.jobs.notes.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.warning_plans import preview_of, with_warnings
-from agent.service.jobs.old_defaults import changes_in, was_implied
+from agent.service.jobs.old_defaults import NewDefaultView, by_default, changes_in, was_implied
 from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
@@ -151,7 +151,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     old_models: OldModelsView | None = None
     warnings: list[str] = []
     preview: bytes = b""
-    new_defaults: list[str] = []
+    new_defaults: list[NewDefaultView] = []
 
 
 class JobPlans:
@@ -211,7 +211,7 @@ class JobPlans:
                 effect, changes, texts = await self._compare(project, namespace, file, blob, before, applied)
                 old = applied.get(before.spec) if before is not None else None
                 edges = pattern_changes(project, old, blob)
-                defaults = [] if old is None else changes_in(scope, old)
+                defaults = await changes_in(self._context, self._catalog, scope, old, blob, received) if old else []
                 if old is not None:
                     changes += await _changed_files(comparison, old, blob)
                     reads_all = before is not None and reads_all_files(caller.rights, project, before.namespace)
@@ -228,7 +228,7 @@ class JobPlans:
                     next_tick,
                     draft,
                     dependencies=edges,
-                    new_defaults=[change.text for change in defaults],
+                    new_defaults=by_default({blob.job.name: defaults}),
                     preview=with_warnings(preview, warnings) if warnings else preview,
                 )
                 edit = await code.of_applied(before, old, blob, scope.variables, is_plan=True)
