@@ -12,7 +12,7 @@ from typing import Final
 from agent.file_store.manifest import LIMITS, Entry, Held, largest
 from agent.jobspec.check_names import Check
 from agent.jobspec.file_entries import WHOLE_PROJECT
-from agent.jobspec.keep import covers, journals_of
+from agent.jobspec.keep import covers, journals_of, parents
 from prime._contract import OUTPUTS_FILE, STATE_FILE, STATE_KEY
 from prime._left_files import NAMED_MAX, named
 
@@ -24,7 +24,7 @@ OTHERS_ARE_LEFT: Final = (
 )
 NOT_RETRIED: Final = "It is not retried until then, because a retry could repeat its work."
 _FILES_COMMAND: Final = re.compile(r"`prime files (get|put|rm)")
-_DATED: Final = re.compile(r"\d{4}[-_]?\d\d|(?<![^/])20\d\d(?![^/])")  # also matches a Unix time
+_DATED: Final = re.compile(r"\d{4}[-_]?\d\d|(?<![^\W_])20\d\d(?![^\W_])")  # also matches a Unix time
 _PLAIN_IN_YAML: Final = re.compile(r"[\w.][\w./-]*", re.ASCII)
 
 
@@ -37,8 +37,11 @@ def keep_line(entries: Collection[str], more: Collection[str]) -> str:
     """Return the `keep` line that adds some paths to a job's entries."""
     journals = {journal for path in more for journal in journals_of(path)}
     lasting = {_lasting(path.rstrip("/")) for path in more if path not in journals}
-    added = sorted(path for path in lasting if not covers(lasting - {path}, path))
-    if len(added) > NAMED_MAX or not all(path.isprintable() and "*" not in path and "?" not in path for path in added):
+    added = _outermost(lasting)
+    while len(added) > NAMED_MAX:
+        depth = max(path.count("/") for path in added)
+        added = _outermost({_folder_of(path) if path.count("/") == depth else path for path in added})
+    if not all(path.isprintable() and "*" not in path and "?" not in path for path in added):
         return f"`keep: [{WHOLE_PROJECT}]`"
     paths = [*(entry for entry in entries if not covers(added, entry)), *added]
     return f"`keep: [{', '.join(map(_yaml, paths))}]`"
@@ -47,7 +50,15 @@ def keep_line(entries: Collection[str], more: Collection[str]) -> str:
 def _lasting(path: str) -> str:
     """Return a path, or the folder above its first date or year, because later runs will write to other ones."""
     date = _DATED.search(path)
-    return (posixpath.dirname(path[: date.end()]) or WHOLE_PROJECT) if date else path
+    return _folder_of(path[: date.end()]) if date else path
+
+
+def _folder_of(path: str) -> str:
+    return posixpath.dirname(path) or WHOLE_PROJECT
+
+
+def _outermost(paths: set[str]) -> list[str]:
+    return [WHOLE_PROJECT] if WHOLE_PROJECT in paths else sorted(one for one in paths if paths.isdisjoint(parents(one)))
 
 
 def _yaml(path: str) -> str:
