@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from agent.util.encoding import UTF16_MARKS
 from agent.util.text import listed
 
 EXEMPTION: Final = "not a secret"  # in a comment on the same line
@@ -27,14 +28,20 @@ _NAME: Final = r"(?:password|passwd|passphrase|db_pass|secret_key|secret_access_
 _QUOTED: Final = r"""(?P<quote>["'])(?P<value>[^\s"']{1,500})(?P=quote)"""
 _BARE: Final = r"""(?P<value>[^\s"'#!&|>\[][^\s"',}]{0,500})(?=\s*(?:$|[,}\\])|\s+#)"""
 
+# Tokens have many stand-ins, so a value must look generated: long, with a digit.
+_BEARER_NAME: Final = r"(?:access|refresh|auth|api|bot)_?token"
+_GENERATED: Final = r"(?=[\w.:~+/=-]{0,500}\d)(?P<value>[\w.:~+/=-]{24,2000})"
+
 _IN_URL: Final = re.compile(r"""://[^/\s:"']*:(?P<value>[^/\s"']+)@""")
 _ANYWHERE: Final = (
     _IN_URL,  # postgresql://etl:sesame@db
     re.compile(rf"""(?i){_NAME}(?:["']\]?|: str)?\s*[=:]\s*{_QUOTED}"""),  # password="sesame"
+    re.compile(rf"""(?i){_BEARER_NAME}(?:["']\]?|: str)?\s*[=:]\s*["']{_GENERATED}["']"""),
     re.compile(r"""(?i)=[\w.-]+[ ;](?:password|pwd)=(?P<value>[^\s"';]+)"""),  # user=etl password=sesame
     re.compile(r"""(?:-password[ =]|PGPASSWORD=)(?P<value>\w[^\s"'(\[]*+)(?![(\[])"""),  # in a command
 )
 _IN_SETTINGS: Final = re.compile(rf"(?i){_NAME}(?:: | *=) *{_BARE}")
+_TOKEN_IN_SETTINGS: Final = re.compile(rf"(?i){_BEARER_NAME}(?:: | *=) *{_GENERATED}(?!\S)")
 _IN_SQL: Final = re.compile(rf"(?i)\b(?:password|identified by) {_QUOTED}")
 _IN_PROFILES: Final = (
     re.compile(rf"(?:\bpass|token|private_key): +{_QUOTED}"),
@@ -102,9 +109,11 @@ def _key_lines(text: str) -> Iterator[int]:
 def _searched_text(file: str, content: bytes) -> str:
     """Return a file's text, or "" if such files are not searched."""
     is_installed = "dbt_packages" in file.split("/")  # such packages have profiles for their own tests
-    if is_installed or file.endswith(DATA) or b"\0" in content:
+    if is_installed or file.endswith(DATA):
         return ""
-    return content.decode("utf-8-sig", errors="replace")
+    if content.startswith(UTF16_MARKS):
+        return content.decode("utf-16", errors="replace")
+    return "" if b"\0" in content else content.decode("utf-8-sig", errors="replace")
 
 
 def _find(file: str, text: str, is_suspicious: Callable[[str], bool], key_lines: Container[int] = ()) -> list[Finding]:
@@ -141,7 +150,7 @@ def about_passwords(findings: Sequence[Finding], project_file: str) -> str:
 def _patterns_for(file: str) -> list[re.Pattern[str]]:
     patterns = list(_ANYWHERE)
     if file.endswith(_SETTINGS) or posixpath.basename(file).startswith(".env."):
-        patterns.append(_IN_SETTINGS)
+        patterns += [_IN_SETTINGS, _TOKEN_IN_SETTINGS]
     if file.endswith(".sql"):
         patterns.append(_IN_SQL)
     if posixpath.basename(file) == PROFILES:

@@ -43,6 +43,30 @@ def test_an_unencrypted_private_key_counts_as_a_password(text, places):
     assert password_places("key", text.encode()) == places
 
 
+TOKEN = "Zk3v9QpL" * 4
+
+
+@pytest.mark.parametrize(
+    ("file", "line", "is_found"),
+    [
+        ("config.json", f'"access_token": "{TOKEN}",', True),
+        ("bot.js", f"const botToken = '123456:{TOKEN}';", True),
+        ("config.yaml", f"refresh_token: {TOKEN}  # of the bot", True),
+        ("config.json", '"access_token": "XXXX",', False),
+        ("config.yaml", "api_token: paste-the-token-from-your-settings-here", False),
+        ("a.py", "access_token = oauth2_session.credentials.access_token", False),
+        ("a.py", f'next_page_token = "{TOKEN}"', False),
+    ],
+)
+def test_a_token_counts_if_it_looks_generated(file: str, line: str, is_found: bool) -> None:
+    assert bool(password_places(file, line.encode())) == is_found
+
+
+def test_a_file_in_utf16_is_searched() -> None:
+    text = "six\r\n--index-url https://etl:sesame@index/simple\r\n"
+    assert password_places("requirements.txt", text.encode("utf-16")) == ["requirements.txt:2"]
+
+
 @pytest.mark.parametrize(
     ("file", "line"),
     [
