@@ -108,6 +108,14 @@ def test_a_command_keeps_its_folder_its_variables_and_its_strict_shell(project: 
     assert (run["state"], project.printed(run)) == ("failed", {"one": "src\nno boxes many unset\n1.0"})
 
 
+def test_a_command_can_run_the_scripts_of_its_project(project: Project) -> None:
+    module = "import sys, tiny\ndef main():\n    print(tiny.VERSION, sys.argv[1:])\n    return int(sys.argv[1])\n"
+    files = {"pyproject.toml": f'{PYPROJECT}scripts = {{send-digest = "etl.cli:main"}}\n', "src/etl/cli.py": module}
+    project.write(files, steps={"one": step("pyproject.toml", "send-digest 0 'a b'; send-digest 3 || echo $?")})
+    run = project.run()
+    assert (run["state"], project.printed(run)) == ("success", {"one": "1.0 ['0', 'a b']\n1.0 ['3']\n3"})
+
+
 def test_a_failed_installation_fails_the_attempt_before_the_command_starts(project: Project) -> None:
     project.write({"a.txt": "tiny==3.0\n"}, steps={"one": step("a.txt", "echo started")})
     run = project.run()

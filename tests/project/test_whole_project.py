@@ -176,6 +176,23 @@ def test_a_command_gets_the_project_that_has_its_module(tmp_path: Path, command:
     assert (sent(tmp_path)[1], problems(tmp_path)) == (modules if gets_project else set(), [])
 
 
+@pytest.mark.parametrize(
+    ("keys", "gets_project"),
+    [
+        ({"run": "digest send | tail", "requirements": "pyproject.toml"}, True),
+        ({"steps": {"one": {"run": "digest send"}}, "requirements": "pyproject.toml"}, True),
+        ({"run": "echo digest", "requirements": "pyproject.toml"}, False),
+        ({"run": "digest send"}, False),
+        ({"run": "npm ci && npm start"}, True),
+        ({"run": "cd /srv/bot && npm start"}, False),
+    ],
+)
+def test_a_command_gets_the_project_that_defines_it(tmp_path: Path, keys: dict[str, Any], gets_project: bool) -> None:
+    manifest = '[project]\nname = "etl"\nversion = "1"\nscripts = {digest = "etl:main"}\n'
+    project(tmp_path, {"pyproject.toml": manifest, "package.json": "{}", "src/etl.py": ""}, load=keys)
+    assert ("src/etl.py" in sent(tmp_path)[1], problems(tmp_path)) == (gets_project, [])
+
+
 def test_a_script_that_imports_from_src_needs_that_folder(tmp_path: Path) -> None:
     scripts = {"main.py": "from src.load import load\n", "src/load.py": ""}
     project(tmp_path, scripts, load={"run": "python main.py", "files": ["main.py"]})

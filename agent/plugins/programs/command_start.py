@@ -7,6 +7,7 @@ declares the packages, and the command.
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from pathlib import Path
 from typing import Final
@@ -16,6 +17,17 @@ from prime._contract import WORKDIR
 from . import environment
 
 _OF_PYTHON_TASKS: Final = ("FILE", "PACKAGES")  # in a command, these are the user's own variables
+_SCRIPTS_FOLDER: Final = ".prime-scripts"  # in `in/`
+# Both a shell script and a Python script, because a `#!` line cannot hold every path.
+_SCRIPT: Final = """#!/bin/sh
+'''exec' {python} "$0" "$@"
+' '''
+import sys
+from importlib.metadata import EntryPoint
+
+if __name__ == "__main__":
+    sys.exit(EntryPoint({name!r}, {target!r}, "console_scripts").load()())
+"""
 
 
 def main(lc_ctype: str, folder: str, file: str, program: str, *arguments: str) -> None:
@@ -26,11 +38,35 @@ def main(lc_ctype: str, folder: str, file: str, program: str, *arguments: str) -
     inputs = Path(os.environ["JOB_DIR"], "in")
     os.chdir(inputs / folder)
     variables = {name: value for name, value in os.environ.items() if name not in _OF_PYTHON_TASKS}
-    environment.put_on_path(environment.install({**variables, "REQUIREMENTS": file}))
+    python = environment.install({**variables, "REQUIREMENTS": file})
+    if scripts := _declared_scripts(Path(file)):
+        _provide(scripts, python, inputs / _SCRIPTS_FOLDER)
+    environment.put_on_path(python)
     home = Path(os.environ["WORKSPACE"]) if WORKDIR in os.environ else inputs
     os.environ[environment.SOURCES] = os.pathsep.join(map(str, _sources(home, folder)))
     os.chdir(home)
     environment.execute(Path(program), *arguments)
+
+
+def _declared_scripts(file: Path) -> dict[str, str]:
+    """Return the `[project.scripts]` of the project whose packages a file declares. uv has already validated it."""
+    if file.name not in ("pyproject.toml", "uv.lock") or sys.version_info < (3, 11):
+        return {}
+    import tomllib
+
+    document = tomllib.loads(file.with_name("pyproject.toml").read_text("utf-8-sig"))
+    scripts: dict[str, str] = document.get("project", {}).get("scripts", {})
+    return {name: target for name, target in scripts.items() if "/" not in name}
+
+
+def _provide(scripts: dict[str, str], python: Path, folder: Path) -> None:
+    """Put a project's scripts on the PATH. They cannot be in the environment, which other jobs share."""
+    folder.mkdir(exist_ok=True)
+    for name, target in scripts.items():
+        script = folder / name
+        script.write_text(_SCRIPT.format(python=shlex.quote(str(python)), name=name, target=target), "utf-8")
+        script.chmod(0o755)
+    os.environ["PATH"] = os.pathsep.join((str(folder), os.environ.get("PATH", os.defpath)))
 
 
 def _sources(home: Path, folder: str) -> list[Path]:

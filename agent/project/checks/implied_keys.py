@@ -20,6 +20,7 @@ from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.keep import covers
 from agent.project.checks.checkout import Checkout, may_name_a_path, with_parents
+from agent.project.checks.own_programs import own_programs
 from agent.project.checks.script_paths.of_job import SCRIPT_PLUGINS
 from agent.project.checks.script_paths.uses import Use
 from agent.project.folder import Folder, FolderJob
@@ -37,13 +38,14 @@ def with_implied_keys(folder: Folder, job: FolderJob) -> FolderJob:
         return job
     if not any(instance.name in SCRIPT_PLUGINS for _path, instance in written_instances(spec)):
         return job
-    if not may_name_a_path(folder, job, spec):
+    programs = own_programs(folder.root, spec)
+    if not (programs or may_name_a_path(folder, job, spec)):
         return job
     job = replace(job, has_implied_keys=True)
     with suppress(ArchiveError, PluginError):  # the job's checks report them
         folder.packer.exceptions.pop(job.file.path, None)
         checkout = _checkout(folder, job)
-        if checkout is not None and _needs_project(folder, job, spec, checkout):
+        if checkout is not None and _needs_project(folder, job, spec, checkout, programs):
             job = _with_key(job, KEY, [IMPLIED_PROJECT])
             checkout = _checkout(folder, job)
         if checkout is not None:
@@ -65,13 +67,14 @@ def _with_key(job: FolderJob, key: str, values: list[str]) -> FolderJob:
     return replace(job, file=replace(file, parents=(*file.parents, (file.path, json.dumps({key: values})))))
 
 
-def _needs_project(folder: Folder, job: FolderJob, spec: JobSpec, checkout: Checkout) -> bool:
-    """Return whether a job without `files` reads a path that the whole project would bring."""
+def _needs_project(folder: Folder, job: FolderJob, spec: JobSpec, checkout: Checkout, programs: set[str]) -> bool:
+    """Return whether a job without `files` reads a path that the whole project would bring, or runs its programs."""
     if job.file.lists_files or is_allowed(spec, Check.UNSENT_FILE):
         return False
     first_versions = (path for path in checkout.uses.updated() if covers(spec.keep or (), path))
     lacking = checkout.lacking([*checkout.uses.inputs(), *first_versions], [Fate.SENT])
-    return bool(lacking or _local_copies(folder, job, checkout)) and _covers_modules(folder, job)
+    is_needed = lacking or programs & checkout.uses.programs or _local_copies(folder, job, checkout)
+    return bool(is_needed) and _covers_modules(folder, job)
 
 
 def _covers_modules(folder: Folder, job: FolderJob) -> bool:

@@ -141,6 +141,8 @@ def _without_output_options(uses: PathUses, words: Sequence[str]) -> list[str]:
 
 def _add_program(uses: PathUses, program: str, arguments: Sequence[str]) -> None:
     operands = [word for word in arguments if not word.startswith("-")]
+    if not (uses.leaves_project or uses.has_unpacked):
+        uses.programs.add(program)
     if program in _OPENS_FILES:
         uses.need_earlier(operands, Need.TESTS if program in _TESTS else Need.OPENS)
     if program == "rm":

@@ -43,6 +43,7 @@ class PathUses:
 
     Attributes:
         folders: those that contain the scripts.
+        programs: the commands that shell scripts run in the project's folder.
         leaves_project: a script has changed to another folder, where a relative path says nothing about the project.
         has_unpacked: a script has created files whose names it does not mention, so any path may be one of them.
         earlier: the paths whose earlier content, or absence, matters to the script that names them first.
@@ -50,6 +51,7 @@ class PathUses:
 
     patterns: dict[Use, set[str]] = field(default_factory=lambda: {use: set() for use in Use})
     folders: set[str] = field(default_factory=set)
+    programs: set[str] = field(default_factory=set)
     leaves_project: bool = False
     has_unpacked: bool = False
     earlier: set[str] = field(default_factory=set)
