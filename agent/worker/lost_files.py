@@ -203,11 +203,20 @@ class FileCheck:
             edited = {}
         if self.discards_new_files or is_allowed(self.job, Check.NEW_FILES):
             places = []
+        if self.is_hook and (unsaved := self._new_under_keep(places)):
+            error = (
+                f"the hook created {words.named(unsaved)}, but `keep` saves only the changes of tasks and steps; "
+                "make the hook a step, or set `allow: [new_files]` if the files are temporary"
+            )
+            return Leftovers(self.is_finished, error=error)
         if not self.holds:
             return Leftovers(self.is_finished, (), self._warnings(places), self._edit_error(edited))
         if self.is_shared:
             return self._held(edited, [], self._warnings(places))
         return self._held(edited, places, ())
+
+    def _new_under_keep(self, places: list[_Place]) -> list[str]:
+        return [path for place in places for path in place.keepable if covers(self.job.keep or (), path)]
 
     def _held(self, edited: Mapping[str, str], places: list[_Place], warnings: tuple[str, ...]) -> Leftovers:
         created = {path for place in places for path in place.created}
@@ -256,7 +265,7 @@ class FileCheck:
 
     @property
     def _lasting_place(self) -> str:
-        if self.can_keep and not self.is_hook:
+        if self.can_keep and not (self.is_hook or self.job.feeds):
             return words.KEEP
         return words.ABSOLUTE_PATH if self.is_local else words.VOLUME
 

@@ -82,6 +82,17 @@ def test_edits_deletions_and_new_files_are_reported(attempt):
     assert reported(check) == ["data/seen.txt", "inbox/a.csv", "done/"]
 
 
+@pytest.mark.parametrize(("allow", "fails"), [((), True), (("new_files",), False)])
+def test_a_hook_fails_if_it_creates_a_file_under_keep(tmp_path, allow, fails):
+    attempt = Attempt(tmp_path, shared=False)
+    check = attempt.start(keep=("sent",), allow=allow)
+    check.is_hook = True
+    write(attempt.folder, {"scratch.txt": "new"})
+    assert check.result().error == ""
+    write(attempt.folder, {"sent/17": "new"})
+    assert ("sent/17" in check.result().error) == fails
+
+
 def test_an_edit_that_keeps_the_size_and_time_is_reported(tmp_path):
     attempt = Attempt(tmp_path, shared=False)
     check = attempt.start()
