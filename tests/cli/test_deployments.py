@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 
 from agent.cli.project import apply
+from agent.client.client import Client
+from agent.client.errors import Refused
 from tests.cli.project import PLUGIN, Prime
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
@@ -26,13 +28,23 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path / "project"
 
 
-def write(folder: Path, variables: dict[str, str] | None = None, project: str = "", **jobs: dict[str, Any]) -> None:
+def write(
+    folder: Path,
+    variables: dict[str, str] | None = None,
+    project: str = "",
+    *,
+    config: dict[str, str] | None = None,
+    namespace: str = "n",
+    **jobs: dict[str, Any],
+) -> None:
     """Write a project. Each job prints its folder, so that no other test's project has the same code."""
     for old in folder.glob("jobs/*/job.yaml"):
         old.unlink()
-    settings = {"project": {"name": project or folder.parent.name, "variables": variables or {}}}
+    settings = {
+        "project": {"name": project or folder.parent.name, "variables": variables or {}, "config": config or {}}
+    }
     (folder / "optimus.yaml").write_text(
-        json.dumps({**settings, "namespaces": [{"name": "n", "job": {"path": "jobs"}}]})
+        json.dumps({**settings, "namespaces": [{"name": namespace, "job": {"path": "jobs"}}]})
     )
     for name, keys in jobs.items():
         (folder / "jobs" / name).mkdir(parents=True, exist_ok=True)
@@ -239,8 +251,79 @@ def test_a_rollback_is_refused_over_a_later_change_or_across_a_revision(ask, fol
     of_variable = deploy(ask)
     write(folder, {"table": "new"}, load=revised, reader={"run": "echo {{ .proj.table }}"})
     deploy(ask)
-    assert "reader read its variables" in refusal(of_variable)
+    assert "or jobs: reader" in refusal(of_variable)
     assert "no deployment 99" in refusal(99)
+
+
+@pytest.mark.parametrize(
+    "user", [{"task": {"name": "say"}}, {"pool": "warehouse"}, {"after": "added"}, {"trigger": {"success": ["added"]}}]
+)
+def test_a_rollback_takes_nothing_away_from_a_later_job(ask, folder, user):
+    def version(word: str, config: dict[str, str], **jobs: dict[str, Any]) -> int | None:
+        write(folder, config=config, first={}, **jobs)
+        (folder / "plugins").mkdir(exist_ok=True)
+        (folder / "plugins/say.yaml").write_text(f"name: say\nplugintype: task\nexecutor: process\ncommand: {word}\n")
+        return deploy(ask)
+
+    version("date", {})
+    version("pwd", {"pool.warehouse": "1"}, added=LATER)
+    version("pwd", {"pool.warehouse": "1"}, added=LATER, later=user)
+    refused = ask("job", "rollback", "2", "--yes")
+    assert (refused.code, "or jobs: later" in refused.err) == (REFUSED, True)
+    assert [ask("job", "rollback", number, "--yes").code for number in "32"] == [0, 0]
+
+
+def test_a_rollback_does_not_delete_a_cursor(ask, folder):
+    write(folder, cursor={"state": {"last": 0}, "allow": ["unsaved_state"]})
+    deploy(ask)
+    ok(ask, "job", "state", "cursor", "--set", '{"last": 7}', "--reason", "loaded")
+    refused = ask("job", "rollback", "--yes")
+    assert (refused.code, "prime job delete cursor" in refused.err) == (REFUSED, True)
+    assert '"last": 7' in ask("job", "state", "cursor").out
+
+
+def test_a_rollback_is_repeated_if_its_outcome_is_unknown(ask, folder, monkeypatch):
+    write(folder, load={})
+    deploy(ask)
+    post = Client.post
+    failures = [Refused(504, "outcome_unknown", "another leader was elected")]
+
+    def during_an_election(client: Client, path: Any, body: Any, **options: Any) -> Any:
+        if failures and not body.get("dry_run"):
+            raise failures.pop()
+        return post(client, path, body, **options)
+
+    monkeypatch.setattr(Client, "post", during_an_election)
+    assert (ask("job", "rollback", "--yes").code, failures, states(ask)) == (0, [], {})
+
+
+def test_a_second_repository_cannot_break_the_jobs_of_the_first(ask, folder):
+    def second(table: str | None, config: dict[str, str]) -> None:
+        write(folder, {"table": table} if table else {}, config=config, namespace="second", refunds={})
+
+    pool = {"pool.warehouse": "1"}
+    reader = {"run": "echo {{ .proj.table }}", "pool": "warehouse"}
+    write(folder, {"table": "orders", "unused": "x"}, config=pool, load=reader)
+    deploy(ask)
+    for table, config in (("refunds", pool), ("orders", {}), (None, pool)):
+        second(table, config)
+        assert "outside its files: load" in ask("job", "plan").err
+        assert [ask(kind, "apply").code for kind in ("job", "project")] == [REFUSED, REFUSED]
+    second("orders", pool)
+    assert deploy(ask) == 2
+    second(None, pool)
+    assert ask("job", "apply").code == REFUSED
+    second("shared", pool)
+    assert (deploy(ask), "shared" in output(ask, "load")) == (3, True)
+
+
+def test_a_job_and_its_variable_can_go_together(ask, folder):
+    write(folder, {"table": "orders"}, load={"run": "echo {{ .proj.table }}"}, other={})
+    deploy(ask)
+    write(folder, other={})
+    assert ask("job", "apply", "--leave", "load").code == REFUSED
+    assert "outside its files" not in ask("job", "plan", "--prune").err
+    assert deploy(ask, "--prune", "--yes") == 2
 
 
 def test_schedules_false_keeps_staging_quiet_until_it_is_removed(ask, folder):

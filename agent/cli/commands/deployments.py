@@ -71,11 +71,11 @@ def rollback(client: api.Client, number: int | None, project: str | None, *, yes
     from agent.project.requests import APPLY_S
 
     url: Final = ("projects", project_name(project), "deployments", "rollback")
+    preview = client.post(url, {"number": number, "dry_run": True}, read_s=APPLY_S)
     if not yes:
-        preview = client.post(url, {"number": number, "dry_run": True}, read_s=APPLY_S)
-        number = preview["undone"]["number"]
         _confirm(preview)
-    response = client.post(url, {"number": number}, read_s=APPLY_S)
+    number = preview["undone"]["number"]  # so that repeating the request cannot undo a newer deployment
+    response = client.patient(lambda: client.post(url, {"number": number}, read_s=APPLY_S))
     applied = response["applied"]
     _show_changes(response, "restored", "deleted")
     show_deployed(applied, None)
@@ -94,7 +94,6 @@ def _confirm(preview: api.RolledBackView) -> None:
         return
     formatting.note(formatting.deployment(preview["undone"]))
     _show_changes(preview, "would restore", "would delete")
-    show_applied({"notes": [f"warning: {one['note']}" for one in preview["applied"]["unused_state"]]})
     if not sys.stdin.isatty():
         fail("nothing was changed, because a rollback requires --yes when there is no terminal", USAGE)
     if not click.confirm(f"Roll back deployment {preview['undone']['number']}?", err=True):

@@ -151,8 +151,8 @@ def _newer_fields(client: api.Client, selection: Selection, before: api.ProjectV
     fields: api.WarningPlanBody = {}
     if plugins := plugin_bodies(selection):
         fields["plugins"] = plugins
-    if skipped := skipped_jobs(before, client, selection):
-        fields["skipped"] = skipped
+    if before is not None and changes_of(before, selection.folder, selection.own):
+        fields["skipped"] = skipped_jobs(before, client, selection)
     if not selection.folder.has_schedules or (before and not before.get("schedules", True)):
         fields["schedules"] = selection.folder.has_schedules
     return {} if fields and client.has_older_agent() else fields

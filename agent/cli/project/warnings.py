@@ -35,7 +35,7 @@ def planned_warnings(
         "unchanged": [job["name"] for job in selection.unchanged.values()],
         **more,
     }
-    if "skipped" in more:
+    if "skipped" in more:  # the apply changes a setting
         body |= {"variables": settings.get("variables"), "namespaces": settings["namespaces"]}
     url: Final = ("projects", selection.folder.valid_project.name, "warnings", "plan")
     try:

@@ -37,6 +37,7 @@ from agent.service.jobs.dag_datings import ending_datings
 from agent.service.jobs.deletions import Deletion, prepare_deletion
 from agent.service.jobs.environments import environment_of
 from agent.service.jobs.file_checks import keep_unchanged, refuse_dropped_files
+from agent.service.jobs.foreign_jobs import own_jobs, refuse_foreign_users
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, Seen, job_row, put_command, store_jobs
 from agent.service.jobs.job_validation import scope_of
@@ -162,8 +163,7 @@ class Apply:
         warnings += checked.warnings
         deletions = await self._deletions(changes, checked)
         if changes.dry_run:
-            unused = tuple(one for deletion in deletions for one in deletion.unused)
-            return Accepted(context.replica.applied_index, warnings=tuple(warnings), unused_state=unused)
+            return Accepted(context.replica.applied_index, warnings=tuple(warnings))
         kept = {name: namespace for namespace, digests in changes.unchanged.items() for name in digests}
         names = [*checked.blobs, *kept]
         jobs = await self._prepare_jobs(planning, checked, kept, move=changes.move)
@@ -295,6 +295,10 @@ class Apply:
         for name, namespace in () if changes.move else checked.namespaces.items():
             refuse_other_namespace(self._table, project, namespace, [name])
         await refuse_skipped_readers(planning, project, changes.skipped, self._reach)
+        if changes.settings is not None:
+            await refuse_foreign_users(
+                planning, project, own_jobs(planning, project, changes, checked.blobs), self._reach
+            )
         await refuse_newer_keys(self._context, planning.settings(project), checked.blobs.values())
         return checked
 

@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.instances import plugins_named
+from agent.jobspec.watchers import SUFFIX
 from agent.plugins import shipped
 from agent.runtable import levels
 from agent.runtable.indexes import families
+from agent.runtable.indexes.dependencies import awaited_jobs
 from agent.runtable.rows.catalog_rows import Namespace, Role
 from agent.runtable.rows.deployment_rows import Deployed, Deployments
 from agent.runtable.ticks import job_names
+from agent.service import unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.rights import Rights
 from agent.service.context import Accepted, retry_on
 from agent.service.jobs.changes import Changes, Settings
 from agent.service.jobs.environments import environment_of
+from agent.service.jobs.foreign_jobs import loses_pool
 from agent.service.jobs.job_applier import Apply, JobApplier
 from agent.service.jobs.skipped_jobs import readers_of_changes
 from agent.service.jobs.undo import (
@@ -36,6 +41,9 @@ from agent.service.jobs.undo import (
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.text import listed
+
+_EARLIER_FILES: Final = "apply the earlier files instead, for example after `git revert`"
+_LATER_FIRST: Final = "roll back the later deployments first, or apply corrected files"
 
 
 class RolledBack(NamedTuple):
@@ -117,7 +125,8 @@ class Rollbacks:
             is_recorded=True,
             undoes=target.stamp.number,
         )
-        await self._refuse_later_readers(project, target, undo, changes, caller)
+        await self._refuse_later_users(project, target, undo, changes, plugins, caller)
+        self._refuse_lost_state(project, target, changes.deleted)
         done = await apply.carry_out(changes) if jobs or values else Accepted(self._context.replica.applied_index)
         settings = [".".join(("namespaces", *key) if key[0] else key[1:]) for key in values]
         restored = [name for name in jobs if name not in changes.deleted]
@@ -132,29 +141,52 @@ class Rollbacks:
             present = "" if row is None else row.spec
             if row is not None and name in blobs:
                 present = content_of(row.namespace, blobs[name])
-            is_renamed = job_names.meant(self._catalog.table, f"{project}/{name}") != f"{project}/{name}"
-            if is_renamed or present not in (job.before, job.after):
-                raise _changed_again(target, f"job {name}")
+            if job_names.meant(self._catalog.table, f"{project}/{name}") != f"{project}/{name}":
+                raise _impossible(target, f"job {name} has been renamed since")
+            if present not in (job.before, job.after):
+                raise _impossible(target, f"job {name} has changed again", _LATER_FIRST)
             if present != job.before:
                 found[name] = job
         return found
 
-    async def _refuse_later_readers(
-        self, project: str, target: Deployed, undo: Undo, changes: Changes, caller: Caller
+    def _refuse_lost_state(self, project: str, target: Deployed, deleted: Iterable[str]) -> None:
+        """Raise Refusal if a job to delete has recorded its work, because it would repeat that once it returns."""
+        table = self._catalog.table
+        for name in deleted:
+            members = families.expanded(table.rows, project, [name])
+            if any(unused_state.of_deletion(table, project, member) for member in members):
+                hint = (
+                    f"apply corrected files that still contain {name}; "
+                    f"or, if it may start over, run `prime job delete {name}` and roll back again"
+                )
+                raise _impossible(target, f"that would delete {name} with its state or held changes", hint)
+
+    async def _refuse_later_users(
+        self, project: str, target: Deployed, undo: Undo, changes: Changes, plugins: Collection[str], caller: Caller
     ) -> None:
-        """Raise Refusal if a job from a later deployment reads a variable that would change beneath it."""
-        if changes.settings is None:
-            return
+        """Raise Refusal if a job from a later deployment uses something that would change beneath it."""
         table = self._catalog.table
         undone = {one.stamp.number for one in self.deployments(project, caller.rights) if one.undoes}
-        later = [
-            name
+        later = {
+            name: job
             for name, job in families.definitions(table.rows, project).items()
             if job.deployment and job.deployment.number > target.stamp.number
-            if job.deployment.number not in undone and name not in undo.jobs
-        ]
-        if readers := await readers_of_changes(self._catalog.planning(project, changes.settings, {}), project, later):
-            raise _impossible(target, f"{listed(readers)} read its variables, and were deployed after it")
+            if job.deployment.number not in undone and name.removesuffix(SUFFIX) not in undo.jobs
+        }
+        deleted = {(project, name) for name in changes.deleted}
+        triggered = {path for name in changes.deleted for path in table.triggers.after(f"{project}/{name}")}
+        users = {name for name, job in later.items() if deleted.intersection(awaited_jobs(job))}
+        users.update(name for name in later if f"{project}/{name}" in triggered)
+        if plugins or changes.settings is not None:
+            planning = self._catalog.planning(project, changes.settings, {})
+            old, new = self._catalog.settings(project), planning.settings(project)
+            users.update(await readers_of_changes(planning, project, [*later]))
+            for name, blob in (await planning.blobs_by_name(project, later)).items():
+                if loses_pool(blob.job, old, new) or any(one in plugins for one in plugins_named(blob.job).values()):
+                    users.add(name)
+        if users:
+            why = f"jobs that were deployed later use its variables, pools, plugins or jobs: {listed(sorted(users))}"
+            raise _impossible(target, why, _LATER_FIRST)
 
 
 def _values_to_undo(target: Deployed, undo: Undo, present: Mapping[Key, Value]) -> dict[Key, Value | None]:
@@ -163,7 +195,7 @@ def _values_to_undo(target: Deployed, undo: Undo, present: Mapping[Key, Value]) 
     for one in undo.settings:
         _namespace, section, name = one.key
         if present.get(one.key) not in (one.before, one.after):
-            raise _changed_again(target, f"{section}.{name}")
+            raise _impossible(target, f"{section}.{name} has changed again", _LATER_FIRST)
         stays = section == PLUGINS and one.before is None and name not in shipped()  # later jobs may use it
         if present.get(one.key) != one.before and not stays:
             values[one.key] = one.before
@@ -187,11 +219,5 @@ def _settings(present: Mapping[Key, Value], values: Mapping[Key, Value | None]) 
     )
 
 
-def _changed_again(target: Deployed, what: str) -> Refusal:
-    text = f"cannot roll back deployment {target.stamp.number}, because {what} has changed again"
-    return Refusal("no_rollback", text, 409, hint="roll back the later deployments first, or apply corrected files")
-
-
-def _impossible(target: Deployed, why: str) -> Refusal:
-    text = f"cannot roll back deployment {target.stamp.number}, because {why}"
-    return Refusal("no_rollback", text, 409, hint="apply the earlier files instead, for example after `git revert`")
+def _impossible(target: Deployed, why: str, hint: str = _EARLIER_FILES) -> Refusal:
+    return Refusal("no_rollback", f"cannot roll back deployment {target.stamp.number}, because {why}", 409, hint=hint)

@@ -26,6 +26,7 @@ from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dependencies import refuse_circle
 from agent.service.jobs.dependency_plans import as_graph_reads
+from agent.service.jobs.foreign_jobs import refuse_foreign_users
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, parser_of, unstored_blobs
 from agent.service.jobs.job_commands import JobRows, job_row, needs_expansion, put_command
 from agent.service.jobs.job_validation import scope_of
@@ -121,6 +122,7 @@ class WarningPlan:
         parsed = await self._parse([preview.file for preview in planned])
         blobs = {blob.job.name: blob for blob in parsed}
         refuse_foreign_names(catalog.table, project, blobs, self._caller.rights, Role.VIEWER)
+        await refuse_foreign_users(catalog, project, {*blobs, *applied, *unchanged, *skipped, *deleted}, self._reach)
         namespaces = {blob.job.name: preview.namespace for blob, preview in zip(parsed, planned, strict=True)}
         jobs = [blob.job for blob in parsed]
         watching = await generated_watchers.changes(self._context, catalog, project, jobs, namespaces)
