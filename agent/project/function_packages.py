@@ -19,7 +19,7 @@ from agent.jobspec.package_assets import PINS_ASSET, PIPENV, POETRY
 from agent.project.children import ChildFailed
 from agent.project.local_packages import MANIFEST, local_packages, parent_workspace
 from agent.project.sent_files import Packed, Packer
-from agent.util.encoding import NotUtf8, requirements_text
+from agent.util.encoding import NotUtf8, utf8_text
 
 PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
 UV_LOCK: Final = "uv.lock"
@@ -265,7 +265,7 @@ class PackageFinder:
         """Return the text of a file."""
         self.consulted[path] = None
         try:
-            return requirements_text((self._root / path).read_bytes(), path).replace("\r\n", "\n")
+            return utf8_text((self._root / path).read_bytes(), path).replace("\r\n", "\n")
         except OSError as error:
             raise ChildFailed(f"cannot read {path}, which the packages need: {error.strerror}") from None
         except NotUtf8 as error:

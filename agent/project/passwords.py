@@ -6,6 +6,7 @@ that may be a placeholder does not count. No result contains the password itself
 
 from __future__ import annotations
 
+import codecs
 import hashlib
 import json
 import posixpath
@@ -13,7 +14,7 @@ import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from agent.util.encoding import UTF16_MARKS
+from agent.util.encoding import searchable
 from agent.util.text import listed
 
 EXEMPTION: Final = "not a secret"  # in a comment on the same line
@@ -111,9 +112,8 @@ def _searched_text(file: str, content: bytes) -> str:
     is_installed = "dbt_packages" in file.split("/")  # such packages have profiles for their own tests
     if is_installed or file.endswith(DATA):
         return ""
-    if content.startswith(UTF16_MARKS):
-        return content.decode("utf-16", errors="replace")
-    return "" if b"\0" in content else content.decode("utf-8-sig", errors="replace")
+    is_binary = b"\0" in content and not content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return "" if is_binary else searchable(content).decode("utf-8-sig", errors="replace")
 
 
 def _find(file: str, text: str, is_suspicious: Callable[[str], bool], key_lines: Container[int] = ()) -> list[Finding]:

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from contextlib import suppress
 from typing import Final
 
 NOT_UTF8: Final = "is not UTF-8; save the file as UTF-8"  # follows the file's name
-UTF16_MARKS: Final = (BOM_UTF16_LE, BOM_UTF16_BE)
 
 
 class NotUtf8(ValueError):
@@ -22,17 +19,6 @@ def utf8_text(data: bytes, file: str = "it") -> str:
         return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         raise NotUtf8(f"{file} {NOT_UTF8}") from error
-
-
-def requirements_text(data: bytes, file: str) -> str:
-    """Return the text of a file that declares packages. Raises NotUtf8.
-
-    Like pip and uv, it accepts a requirements file in UTF-16, which `pip freeze >` writes in Windows PowerShell.
-    """
-    if file.endswith((".txt", ".in")) and data.startswith(UTF16_MARKS):
-        with suppress(UnicodeDecodeError):
-            data = data.decode("utf-16").encode()
-    return utf8_text(data, file)
 
 
 def searchable(data: bytes) -> bytes:

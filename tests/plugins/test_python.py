@@ -165,12 +165,11 @@ def test_the_config_names_packages_unless_a_file_does_and_what_is_unused_is_name
     assert (code, "REQUIREMENTS" in output) == (1, True)
 
 
-def test_requirements_and_scripts_may_declare_their_encoding(host: Host) -> None:
+def test_requirements_must_be_utf8_but_a_script_may_declare_its_encoding(host: Host) -> None:
     requirements = f"{LINKS}tiny\n".replace("\n", "\r\n")
     files = {"main.py": f"# coding: latin-1\n# é\n{SHOW}".encode("latin-1"), **wheel()}
-    for encoding in ("utf-8-sig", "utf-16"):
-        assert last_line(host, files | {"r.txt": requirements.encode(encoding)}, REQUIREMENTS="r.txt") == "1.0"
-    code, output = host.run("python", files | {"r.txt": requirements.encode("utf-16-le")}, REQUIREMENTS="r.txt")
+    assert last_line(host, files | {"r.txt": requirements.encode("utf-8-sig")}, REQUIREMENTS="r.txt") == "1.0"
+    code, output = host.run("python", files | {"r.txt": requirements.encode("utf-16")}, REQUIREMENTS="r.txt")
     assert (code != 0, "r.txt is not UTF-8" in output) == (True, True)
 
 

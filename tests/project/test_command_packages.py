@@ -82,7 +82,7 @@ def test_a_missing_file_is_watched_so_that_creating_it_is_noticed(tmp_path):
         ("environment.yml", {"environment.yml": ""}, "cannot install"),
         ("r.txt", {"r.txt": "-r missing.txt\n"}, "missing.txt"),
         ("r.txt", {"r.txt": "./missing\n"}, "missing"),
-        ("r.txt", {"r.txt": "tiny\n".encode("utf-16-le")}, "UTF-8"),
+        ("r.txt", {"r.txt": "tiny\n".encode("utf-16")}, "UTF-8"),
         ("r.txt", {"r.txt": "tiny\n", ".primeignore": "*.txt\n"}, ".primeignore"),
         ("r.txt", {"r.txt": "--index-url https://ci:Zk29fjw0qLm@pypi.shop.io/simple\n"}, "password"),
         ("uv.lock", {"uv.lock": ""}, "pyproject.toml"),

@@ -144,10 +144,10 @@ def test_an_unusable_declaration_says_what_to_do(folder, named, files, hint):
 
 
 @pytest.mark.system
-@pytest.mark.parametrize(("is_inherited", "encoding"), [(False, "utf-8-sig"), (True, "utf-8-sig"), (False, "utf-16")])
-def test_the_import_has_the_packages_of_a_file_with_a_byte_order_mark(folder, is_inherited, encoding):
+@pytest.mark.parametrize("is_inherited", [False, True])
+def test_the_import_has_the_packages_of_a_file_with_a_byte_order_mark(folder, is_inherited):
     (path,) = built = wheel()
-    (folder / "requirements.txt").write_bytes(f"./{path}\r\n".encode(encoding))
+    (folder / "requirements.txt").write_bytes(f"./{path}\r\n".encode("utf-8-sig"))
     files = {**built, "jobs/jobs.py": "import tiny\n" + JOB.format("")}
     if is_inherited:
         files["jobs/this.yaml"] = (
@@ -183,7 +183,7 @@ def test_a_local_path_needs_no_leading_dot(folder, line, uploaded):
 
 
 @pytest.mark.usefixtures("no_installs")
-@pytest.mark.parametrize("encoding", ["utf-16-le", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
 def test_requirements_that_are_not_utf8_are_named(folder, encoding):
     (folder / "requirements.txt").write_bytes("# für März\r\nsix\r\n".encode(encoding))
     found, jobs = project(folder, "requirements.txt", {})

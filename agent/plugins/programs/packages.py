@@ -10,7 +10,6 @@ import hashlib
 import os
 import re
 import sys
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -178,9 +177,6 @@ def _synced(install: tuple[str, ...], file: Path, text: str, lock: Path) -> _Dec
 def _text(path: Path) -> str:
     """Return the text of a file that declares packages. Raises RequestError."""
     data = path.read_bytes()
-    if path.suffix in (".txt", ".in") and data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # uv reads these too
-        with suppress(UnicodeDecodeError):
-            data = data.decode("utf-16").encode()
     if b"\0" not in data:
         with suppress(UnicodeDecodeError):
             return data.decode("utf-8-sig").replace("\r\n", "\n")
