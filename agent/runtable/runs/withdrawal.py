@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from agent.runtable.rows.audit import BY_APPLY, Audit, By
+from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployments
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Reason, Run
 from agent.runtable.runs import lifecycle
 from agent.runtable.table import Table
@@ -37,6 +38,32 @@ def rolled_back(table: Table, run_ids: Iterable[str]) -> None:
     for run in map(table.rows.runs.get, run_ids):
         if run is not None and run.waits_for_time and not run.ending:
             _cancel(table, run, By(BY_APPLY), "its deployment was rolled back")
+
+
+def is_withdrawn(table: Table, run: Run) -> bool:
+    """Return whether a run for later has ended without starting, and has since lost its job, its key or its version.
+
+    A retry must not bring it back: it would do what a deletion or a rollback has cancelled it for.
+    """
+    if run.start_at_ms is None or run.begun:
+        return False
+    if run.job not in table.rows.jobs.get(run.project, ()):
+        return True
+    schedule = table.rows.schedules.get(f"{run.project}/{run.job}")
+    has_lost_key = schedule is not None and run.scheduled_at_ms > schedule.terms.ticks.through_ms
+    return has_lost_key or _may_be_rolled_back(table, run)
+
+
+def _may_be_rolled_back(table: Table, run: Run) -> bool:
+    """Return whether a deployment from before a run's request has been undone since, or that is no longer known."""
+    records = table.rows.deployments.get(run.project, Deployments()).records
+    since = [
+        record
+        for record in records
+        if record.stamp.at_ms > run.created_at_ms and {"", run.namespace}.intersection(record.namespaces)
+    ]
+    undone = {record.undoes for record in since if record.undoes}
+    return len(since) >= KEPT_PER_NAMESPACE or not undone.issubset(record.stamp.number for record in since)
 
 
 def _runs(table: Table, project: str, job: str) -> list[Run]:

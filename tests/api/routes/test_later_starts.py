@@ -142,6 +142,7 @@ async def test_a_rollback_cancels_it_if_it_has_the_undone_version(tmp_path: Path
         assert undone in str(await agent.ok("POST", f"{DEPLOYMENTS}/rollback", {}))
         assert agent.replica.table.rows.runs.keys() == {good, other}
         assert (await agent.ended(undone))["state"] == "cancelled"
+        assert await agent.refused("POST", f"/api/v1/runs/{undone}/retry", {}) == (409, "run_withdrawn")
         again = (await agent.ok("POST", f"/api/v1/runs/{undone}/retry", {"latest": True}))["run"]
         bundle = load_bundle(agent.service.context.blobs.get(agent.replica.run(again["id"]).bundle))
         assert (bundle.job.task.config["TABLE"], bundle.variables["table"]) == ("{{ .proj.table }}", "good")

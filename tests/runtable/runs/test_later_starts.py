@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from agent.runtable import commands as c
+from agent.runtable.handlers.deployments import jobs_hash, settings_hash
 from agent.runtable.rows.audit import By
+from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployed
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import OnAgentLost, OnePer, Origin, Overlap, Reason, RunState
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.runs.later_starts import present_runs
 from agent.runtable.table import Table
 from agent.runtable.views.explain_gates import explain_gates
+from agent.util.stamps import Stamp
 from agent.util.timestamps import timestamp
 from tests.runtable.builders import HOUR_MS, START_MS, mentions, task
 from tests.runtable.scheduling import Scheduling
@@ -142,3 +146,55 @@ def test_only_a_run_without_a_tick_or_other_gates_can_have_a_time(driver: Schedu
     assert driver.submit(start_at_ms=AT_MS, origin=Origin.REPLAY).code == "invalid"
     assert driver.submit(start_at_ms=AT_MS, gates=(gate,)).code == "invalid"
     assert driver.submit(gates=(GatePlan(GateKind.TIME, at_ms=AT_MS),)).code == "invalid"
+
+
+def cancelled(driver: Scheduling, **more) -> None:
+    ask(driver, **more)
+    assert driver.cancel().ok
+
+
+def deploy(driver: Scheduling, namespace: str = "n", undoes: int = 0) -> None:
+    driver.now_ms += 1
+    settings = c.PutProject(driver.now_ms, "p", variables={"v": str(driver.now_ms)})
+    record = Deployed(Stamp(0, "anna", 0), (namespace,), "undo", undoes=undoes)
+    command = c.Deploy(driver.now_ms, "p", settings_hash(driver.table.rows, "p"), b"", settings, record=record)
+    assert driver.say(replace(command, jobs_seen=jobs_hash(command, {}.get))).ok
+
+
+@pytest.mark.parametrize(
+    ("since", "code"),
+    [
+        ([("n", 1)], "run_withdrawn"),
+        ([("", 1)], "run_withdrawn"),
+        ([("n", 1), *[("n", 0)] * KEPT_PER_NAMESPACE], "run_withdrawn"),
+        ([("n", 0)], "ok"),
+        ([("n", 0), ("n", 2)], "ok"),
+        ([("other", 1)], "ok"),
+    ],
+)
+def test_a_retry_does_not_bring_back_an_undone_version(driver: Scheduling, since: list, code: str) -> None:
+    deploy(driver)
+    cancelled(driver)
+    for namespace, undoes in since:
+        deploy(driver, namespace, undoes)
+    assert driver.retry("r1").code == code
+
+
+def test_a_retry_needs_its_job_unless_it_has_started_before(driver: Scheduling) -> None:
+    cancelled(driver)
+    ask(driver, "started", at_ms=driver.now_ms)
+    driver.go("bq2bq", Reason.EXIT_CODE, "started")
+    assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "j", BY)).ok
+    assert (driver.retry("r1").code, driver.retry("started").code) == ("run_withdrawn", "ok")
+
+
+def test_it_stays_replaced_when_the_table_forgets_it_before_its_time(driver: Scheduling) -> None:
+    cancelled(driver)
+    new = c.SubmitRun(
+        driver.now_ms, "r2", "p", "n", "j", START_MS, Origin.MANUAL, "me", "a1", "", "", HOUR_MS, "newer", HOUR_MS,
+        HOUR_MS, (task(),), start_at_ms=AT_MS, start_within_ms=HOUR_MS,
+    )  # fmt: skip
+    assert driver.say(c.RepeatRun(driver.now_ms, new, "r1", driver.table.rows.finished["r1"].index)).ok
+    driver.table.forget_finished("r1")
+    retry = c.ClearRun(driver.now_ms, "r1", ("bq2bq",), driver.finished[-1].record, 0, "me", "a1", "retry")
+    assert driver.say(retry).code == "run_replaced"
