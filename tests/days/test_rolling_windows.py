@@ -87,3 +87,11 @@ def test_a_load_that_an_earlier_release_stored_outdates_nothing(monkeypatch):
 
     monkeypatch.setattr(readers, "has_tracked_reloads", as_stored_earlier)
     RowProject().play(play)
+
+
+@story
+async def test_a_backfill_draws_in_no_earlier_report_of_a_follower_although_it_reloads_their_days(p):
+    await p.job("load", DAILY, "3d").job("report", "", "1d", reads="load").apply()
+    begun = await p.backfill(4, 4)
+    assert (p.plan["left_out"], await p.problems()) == ([], (0, 0))
+    assert sorted(tick for job, tick in begun if job == "report") == [day(number, 2) for number in (7, 8, 9)]

@@ -169,10 +169,13 @@ class TickPlanner:
     def _follows_backfill(self, case: Candidate, inputs: Sequence[PlannedTick]) -> bool:
         """Return whether a tick of a job with `schedule.after` runs because a backfill loads one of its `inputs`.
 
-        That holds for a tick without a run, and for the current tick of a job that needs only its latest one.
+        That holds for a tick without a run, and for the current tick of a job that needs only its latest one. A later
+        tick of a rolling window starts no earlier report, although it reloads that report's day.
         """
         tick = case.tick
-        if not any(upstream.gets_result for upstream in inputs):
+        rolling = {key for key, link in case.upstream.reader.links.items() if link.reloads}
+        starters = (one for one in inputs if one.key not in rolling or one.tick_ms <= tick.tick_ms)
+        if not any(upstream.gets_result for upstream in starters):
             return False
         if case.job.needs_only_latest and self._planning.has_no_later_success(case.job, tick.tick_ms):
             return True
