@@ -15,6 +15,8 @@ WATCHERS: list[Callable[[File], None]] = []
 """In a task: called with each new `File`."""
 TABLES: list[dict[str, Any]] = []
 """In a task: one dict, in which `prime.wrote` collects the output `tables`."""
+UPLOADED: set[str] = set()
+"""In a task: the real paths of the files that it has uploaded, which are not lost with its folder."""
 REPORTS: list[DataReport] = []
 """In a task of a job with `compare_data`: its one report."""
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import math
 import os
 import shutil
 import ssl
@@ -13,7 +14,7 @@ import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from email.message import Message
 from enum import Enum
 from http.client import HTTPException, HTTPResponse
@@ -26,7 +27,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from prime import _values
 from prime._agent_versions import CLUSTER_PATH, TOO_OLD, needs_version_check, why_too_old
-from prime._basics import Fail, File
+from prime._basics import TABLES, UPLOADED, Fail, File
 from prime._contract import IDLE, VALUE_BYTES_MAX, lacks_outputs
 
 TEMPORARY: Final = (429, 502, 503, 504)
@@ -134,14 +135,14 @@ class Client:
         key: str = "",
         partition: str | int | uuid.UUID | None = None,
         params_from: str = "",
-        start_at: str | datetime | None = None,
+        start_at: str | datetime | timedelta | None = None,
     ) -> str:
         """Start a run of an applied job, and return its id. Raises RequestFailed.
 
         Args:
             at: the run's logical time, including a time zone. Default: now. A future one needs `start_at`.
-            start_at: when the run starts: a time with a time zone, up to 31 days ahead, "now", or a delay such as
-                "+90m". With `key`, use a delay instead of adding one to the current time, which changes in a retry.
+            start_at: when the run starts: a time with a time zone, up to 31 days ahead, "now", or a delay: "+90m" or a
+                `timedelta`. With `key`, use a delay, because the current time changes in a retry.
             params: each `prime.File` among them is uploaded first, which can raise OSError.
             params_from: the id of an earlier run of the job, which supplies the params and files that `params` lacks.
             key: an idempotency key. The same key returns the same run, even across processes (P2).
@@ -155,7 +156,9 @@ class Client:
             body["params_from"] = params_from
         if at is not None:
             body["scheduled_at"] = _plain(at)
-        if start_at is not None:
+        if isinstance(start_at, timedelta):
+            body["start_at"] = f"+{max(0, math.ceil(start_at.total_seconds()))}s"
+        elif start_at is not None:
             body["start_at"] = _plain(start_at)
         for name, value in body["params"].items():
             _check_json(name, value)
@@ -174,7 +177,10 @@ class Client:
                 text = f"{value.path} has {size} bytes, and the limit for an upload is {VALUE_BYTES_MAX // 2**20} MiB"
                 raise RequestFailed(text, 413, "too_large")
             name = quote(value.path.name, safe="", errors="replace")
-            return self._request(f"{job_path}/uploads?name={name}", _Upload(file, size), key="upload")
+            upload = self._request(f"{job_path}/uploads?name={name}", _Upload(file, size), key="upload")
+        if TABLES:  # it is a task
+            UPLOADED.add(os.path.realpath(value.path))
+        return upload
 
     def runs(
         self, job: str, *, params: Mapping[str, Any] | None = None, state: str = "", limit: int = 20

@@ -3,6 +3,7 @@
 import hashlib
 import os
 import uuid
+from datetime import datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -74,6 +75,15 @@ def asked_last(draft):
 @prime.job(steps=[draft, reviewed], **KEYS)
 def asked_midway(reviewed):
     return {"published": reviewed}
+
+
+@prime.job(**KEYS, api=True)
+def hand_over():
+    from datetime import timedelta
+
+    with open("sheet.csv", "w") as file:
+        file.write("a,b")
+    return prime.Client().run("digest", params={"sheet": prime.File("sheet.csv")}, start_at=timedelta(hours=1))
 """
 SCRIPT = """
 version: 3
@@ -121,6 +131,13 @@ def test_a_result_is_plain_json(client):
     expected = {"day": {"day": "2025-03-01"}, "none": None, "empty": {}, "mixed": [0, 1.5, "Grüße", False]}
     runs = {kind: client.start("value", {"kind": kind}) for kind in expected}
     assert {kind: client.result(run) for kind, run in runs.items()} == expected
+
+
+def test_a_task_uploads_a_file_that_it_has_written_for_a_run_after_a_delay(shop):
+    run = shop.client.request(f"runs/{shop.client.result(shop.client.run('hand_over'))}")["run"]
+    delay = datetime.fromisoformat(run["start_at"]) - datetime.fromisoformat(run["created_at"])
+    assert timedelta(minutes=59) < delay <= timedelta(hours=1)
+    assert run["params"]["sheet"]["size"] == 3
 
 
 def test_the_result_of_a_script_is_its_outputs(client):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.runtable.rows.audit import BY_SUCCESS, BY_TASK
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Origin, Run
 
 
 def event_name(run: Run) -> str:
@@ -16,5 +16,5 @@ def event_name(run: Run) -> str:
     if run.start_at_ms is not None:
         return f"requested by {run.requested_by} for a later start"
     if run.repeats:  # the id of the run that it has replaced
-        return f"the event of run {run.repeats}"
+        return f"the event of run {run.repeats}" if run.origin is Origin.EVENT else f"in place of run {run.repeats}"
     return run.audit[0].parse().argument  # the first entry of a webhook's run names the event

@@ -204,9 +204,6 @@ def _check_schedule(job: JobSpec, report: _Report) -> None:
     """Warn about what has no effect without a schedule."""
     if job.schedule.text or job.schedule.continuous:
         return
-    if job.behavior.start_within_s is not None:
-        message = "has no effect without schedule.interval, because it is measured from a run's scheduled time"
-        report("behavior.start_within", message, Severity.WARNING)
     if job.behavior.disable_after is not None:
         report("behavior.disable_after", "has no effect: the job has no schedule", Severity.WARNING)
     is_switchable = is_dag(job) or (job.trigger and (job.trigger.success or job.trigger.watcher))

@@ -56,13 +56,16 @@ def test_default_pool_and_default_queue_limit_nothing() -> None:
         ("metadata: {scheduler: {pool: db, pool_slots: 2}}\n", {"db": 1}, "db pool (1)"),
         ("metadata: {scheduler: {pool_slots: 2}}\n", {}, "has no effect without a pool"),
         ("behavior: {overlap: allow, max_active_runs: 2}\n", {}, "has no effect with `overlap: allow`"),
-        ("behavior: {start_within: 2h}\n", {}, "has no effect without schedule.interval"),
         ("metadata: {airflow: {queue: high}}\n", {}, "no agent has the label queue=high"),
     ],
 )
 def test_what_cannot_be_met_is_a_warning(more: str, pools: dict[str, int], told: str) -> None:
     (found,) = warnings(more, pools, ("low",))
     assert told in found
+
+
+def test_start_within_needs_no_schedule_because_it_limits_later_starts() -> None:
+    assert warnings("behavior: {start_within: 2h}\n", {}, ()) == []
 
 
 def test_what_can_be_met_or_is_not_known_is_none() -> None:
