@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from pathlib import Path
 from typing import Any
@@ -9,8 +10,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from agent import plugins
 from agent.errors import Refusal
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.service.event_room import FAILURES_MAX
 from prime._watch import EXIT_CODES, Outcome
 from tests.api.harness import AGENT, Prime, in_loop, prime
@@ -32,10 +35,10 @@ class Loop:
         self.begun = begun
 
     @classmethod
-    async def begin(cls, agent: Prime) -> Loop:
+    async def begin(cls, agent: Prime, instance: str = "container") -> Loop:
         await agent.until(lambda: agent.replica.table.rows.triggered["p/ship--watch"].run)
         run_id = agent.replica.table.rows.triggered["p/ship--watch"].run
-        attempt = await agent.running(run_id)
+        attempt = await agent.running(run_id, instance)
         task = Task(agent, run_id, attempt, f"/{agent.worker.attempts[attempt].capability}/api/v1")
         status, begun = await task.ask("watch/begin", {})
         assert status == 200, begun
@@ -127,6 +130,29 @@ async def test_reports_show_in_the_status_and_add_nothing_to_the_log(tmp_path: P
         metrics = await (await agent.client.get("/metrics")).text()
         (line,) = (one for one in metrics.splitlines() if one.startswith("prime_watcher_blocked_seconds{"))
         assert float(line.split()[-1]) >= 60
+
+
+@in_loop
+async def test_a_watcher_with_outdated_programs_stops_once_every_agent_is_upgraded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with prime(tmp_path) as agent:
+        task = {"name": "python", "executor": "mock", "config": {**CONFIG, "FILE": "jobs.py", "PRIME_VALUES": "{}"}}
+        await apply(agent, "ship", task=task, trigger={"watch": {"function": "jobs:orders"}})
+        loop = await Loop.begin(agent, "python")
+        assert not (await loop.check())["stop"]
+        python = plugins.shipped()["python"]
+        newer = dataclasses.replace(python, programs=python.programs | {"lib/prime/_new.py": "0" * 64})
+        monkeypatch.setitem(plugins.shipped(), "python", newer)
+        rows = agent.replica.table.rows
+        rows.level = levels.PREVIOUS
+        assert not (await loop.check())["stop"]
+        rows.level = levels.NEWEST
+        with monkeypatch.context() as mixed:
+            mixed.setitem(rows.agents, "other", replace(rows.agents[AGENT], id="other", version="1.2.2"))
+            assert not (await loop.check())["stop"], "the leader might give the next run the same programs"
+        answer = await loop.event("a")
+        assert (bool(answer["run"]), "upgraded" in answer["stop"]) == (True, True)
 
 
 @in_loop

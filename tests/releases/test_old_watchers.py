@@ -1,4 +1,4 @@
-"""A watcher that 0.30.0 stored reloads no file after the upgrade, and its job keeps its old defaults."""
+"""A watcher that 0.30.0 stored restarts after the upgrade and reloads no file. Its job keeps its old defaults."""
 
 import json
 import os
@@ -42,9 +42,8 @@ def deliver(shop: Shop, path: str, modified_s: int = 1_700_000_000) -> None:
     draft.rename(shop.data / path)
 
 
-def stop_watchers(shop: Shop) -> None:
-    shop("job", "disable", *JOBS, "--reason", "restart")
-    until(lambda: all(run["finished_at"] for job in JOBS for run in shop.runs(f"{job}--watch")), "the watchers stop")
+def watcher_runs(shop: Shop) -> set[str]:
+    return {run["id"] for job in JOBS for run in shop.runs(f"{job}--watch") if not run["finished_at"]}
 
 
 def test_the_upgrade_reloads_no_file(tmp_path: Path) -> None:
@@ -62,12 +61,13 @@ def test_the_upgrade_reloads_no_file(tmp_path: Path) -> None:
         subprocess.run([*released, *PROGRAM, "--host", agent.url, "job", "apply"], cwd=shop.folder, check=True)
         for job in ("plain", "caret"):
             shop.wait_runs(job, "success")
-        stop_watchers(shop)
+        shop.wait_watcher("empties", "watching")
+        old_runs = watcher_runs(shop)
         agent.kill()
         agent.prefix = current
         agent.start()
 
-        shop("job", "enable", *JOBS)
+        until(lambda: len(watcher_runs(shop) - old_runs) == len(JOBS), "the watchers restart", 120)
         for job in JOBS:
             shop.wait_watcher(job, "watching")
         (shop.data / "plain/loaded.csv").chmod(0o600)

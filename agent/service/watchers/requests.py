@@ -18,6 +18,7 @@ from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
 from agent.jobspec.watchers import EPOCH, rejecting_spec
 from agent.migrations.blobs import load_bundle
+from agent.plugins import shipped
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.audit import BY_WATCHER
@@ -264,7 +265,22 @@ class Watchers:
         for name in feeds.variables or ():
             if self._variables(run).get(name) != own.variables.get(name):
                 return caller._replace(stop=f"the variable {name} was changed")
+        if self._has_outdated_programs(own):
+            return caller._replace(stop="prime was upgraded")
         return caller._replace(stop="its agent is being drained" if rows.agents[attempt.agent].draining else "")
+
+    def _has_outdated_programs(self, own: bundles.Bundle) -> bool:
+        """Return whether a watcher's next run would get newer programs. Another attempt of this run would not.
+
+        That is certain only when all agents run one release, because any of them may create that run.
+        """
+        name = own.job.task.name
+        if name in self._catalog.plugin_rows(own.project) or name not in shipped():
+            return False
+        rows = self._context.replica.table.rows
+        if rows.level < levels.NEWEST or own.plugins[name].programs == shipped()[name].programs:
+            return False
+        return len({agent.version for agent in rows.agents.values()}) == 1
 
     async def _own_bundle(self, run: Run) -> bundles.Bundle:
         """Return what a watcher's run was created with. Raises Refusal for any other run."""
