@@ -13,7 +13,7 @@ from agent.api.routes.runs import idempotency_key
 from agent.api.server.auth import WEBHOOK
 from agent.api.server.routing import Routes, catch_up, context_of, json_response, receive
 from agent.errors import Refusal
-from agent.service.submit.senders import ID_HEADERS, Delivery, Sender
+from agent.service.submit.senders import KEY_HEADERS, MESSAGE_ID_HEADERS, Delivery, Sender
 from agent.service.submit.webhooks import SECRET_CHARACTERS_MIN, DeliveryView, HandshakeView
 from agent.util.clock import loop_time
 
@@ -50,9 +50,14 @@ async def _deliver(request: web.Request) -> DeliveryView | web.Response:
         context_of(request).metrics.turned_away(refusal.code)
         await asyncio.sleep(until_s - loop_time())
         raise
-    key = idempotency_key(request) or next(filter(None, (idempotency_key(request, one) for one in ID_HEADERS)), "")
-    done = await context_of(request).service.webhooks.submit(delivery, sender, key)
+    key = _first_key(request, KEY_HEADERS)
+    message_id = "" if key else _first_key(request, MESSAGE_ID_HEADERS)
+    done = await context_of(request).service.webhooks.submit(delivery, sender, key, message_id)
     return json_response(done) if isinstance(done, HandshakeView) else done
+
+
+def _first_key(request: web.Request, headers: tuple[str, ...]) -> str:
+    return next(filter(None, (idempotency_key(request, header) for header in headers)), "")
 
 
 async def _admit(request: web.Request, delivery: Delivery) -> Sender:

@@ -17,7 +17,8 @@ from typing import Any, Final
 from agent.jobspec.jobspec import SignatureEncoding, SignatureSpec
 
 SIGNED_AGE_MAX_S: Final = 300  # as in the senders' own libraries
-ID_HEADERS: Final = ("X-GitHub-Delivery", "X-Shopify-Webhook-Id", "X-Amz-Sns-Message-Id")  # the same in each retry
+KEY_HEADERS: Final = ("Idempotency-Key", "X-GitHub-Delivery")
+MESSAGE_ID_HEADERS: Final = ("X-Shopify-Webhook-Id", "X-Amz-Sns-Message-Id")  # these yield to the stored key of a body
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from agent.errors import Refusal
 from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, HEADERS, ParamType, WebhookTriggerSpec
 from agent.rendering.renderer import SecretUnread
+from agent.runtable import levels
 from agent.runtable.rows.model import Origin
 from agent.security.keyring import SecretError
 from agent.service.auth.caller import Caller
@@ -87,11 +88,14 @@ class Webhooks:
             sealed[name] = await renderer.external.read(unread.secret)
             return renderer.opened(sealed)[name]
 
-    async def submit(self, delivery: Delivery, sender: Sender, key: str) -> DeliveryView | HandshakeView:
+    async def submit(
+        self, delivery: Delivery, sender: Sender, key: str, message_id: str = ""
+    ) -> DeliveryView | HandshakeView:
         """Start the run of a proven delivery, or return that of an earlier one (P2). Raises Refusal.
 
         key: from the headers. An id that the sender has signed replaces it, or else the one in the job's `id_header`.
-        Without any, the request is a new event, unless the job sets `signature`: such senders put an id in the body.
+        message_id: the key if there is no other. Without it, the request is a new event, unless the job sets
+        `signature`: such senders put an id in the body.
         """
         try:
             text = delivery.body.decode()
@@ -113,9 +117,13 @@ class Webhooks:
         if isinstance(signed := sender.signed_id(delivery, event), str) and signed:
             digest = hashlib.sha256(signed.encode(errors="replace")).hexdigest()  # a retry can have another body
             key = signed if _PLAIN_ID.fullmatch(signed) else f"sha256:{digest}"
-        elif webhook.signature or self._has_key(delivery, caller, f"sha256:{digest}"):
-            key = key or f"sha256:{digest}"
-        why = f"event {key or f'sha256:{digest}'}"
+        body_key = f"sha256:{digest}"
+        if message_id and self._context.replica.table.rows.level < levels.MESSAGE_IDS:
+            message_id = body_key  # a retry may reach an agent that ignores the header
+        if not key and self._has_key(delivery, caller, body_key):
+            key = body_key
+        key = key or message_id or (body_key if webhook.signature else "")
+        why = f"event {key or body_key}"
         if webhook.id_header and not delivery.header(webhook.id_header.lower()):
             why += "; it lacks the job's id_header"
         request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params=values, why=why)

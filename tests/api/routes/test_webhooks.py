@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent.api.access_policy import Access, RateLimiter
 from agent.days.problems import failed_events, problems
+from agent.runtable import levels
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.teams import teams
 from tests.api.webhooks import BEARER, SECRET, apply, send, signed, spec
@@ -67,6 +71,21 @@ async def test_a_request_without_a_key_is_a_new_event_unless_the_job_sets_a_sign
         assert (len(plain), len(resent)) == (2, 1)
         await apply(agent, "signed")
         assert {(await send(agent, b"{}", job="p/signed"))[1]["run_id"]} == resent, "a stored key holds"
+
+
+@pytest.mark.parametrize("header", ["X-Shopify-Webhook-Id", "X-Amz-Sns-Message-Id"])
+@in_loop
+async def test_p2_a_retry_across_an_upgrade_gives_the_same_run(tmp_path: Path, header: str) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        rows = agent.replica.table.rows
+        rows.level = levels.PREVIOUS
+        first = (await send(agent, b"1", BEARER | {header: "a"}))[1]
+        body_key = f"sha256:{hashlib.sha256(b'1').hexdigest()}"
+        assert any(key.endswith(body_key) for key in rows.requests), "the retry may reach an agent of 0.30.0"
+        rows.level = levels.NEWEST
+        assert (await send(agent, b"1", BEARER | {header: "a"}))[1] == first | {"duplicate": True}
+        assert not (await send(agent, b"1", BEARER | {"Idempotency-Key": "b"}))[1]["duplicate"]
 
 
 @in_loop
