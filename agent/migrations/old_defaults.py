@@ -481,6 +481,13 @@ _OF_LEVEL_27: Final = (
         _may_read_an_empty_window,
     ),
     Change(
+        "airflow_context",
+        "since the upgrade, tasks get Airflow's `run_type` and dates, so on Airflow 3 a run on assets has no `ds`",
+        "take the date from `dag_run.run_after`, and check what the DAG has written since the upgrade",
+        lambda bundle: is_dag(bundle.job),
+        confirms=reapply.lacked_exact_context,
+    ),
+    Change(
         "dags_follow_airflow",
         "a DAG's deadlines, allowed_run_types, and its tasks' dates and run_as_user take effect, "
         "and a task with downstream tasks fails if it changes a deployed file",

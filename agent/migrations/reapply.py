@@ -25,6 +25,7 @@ from prime._contract import CALL
 _CODE: Final = (".py", ".sh", ".sql")
 _EXPORT: Final = re.compile(r"\b(ATTACH|COPY|EXPORT)\b|(^|;)\s*\{\{", re.IGNORECASE | re.MULTILINE)
 """A statement that can write a file, or a template in place of a whole statement."""
+_EXACT_CONTEXT: Final = re.compile(r'"exact_context":\s*true')
 
 
 class Reapply(NamedTuple):
@@ -156,3 +157,8 @@ def _gets_keys(before: StepSpec, after: StepSpec) -> bool:
     """Ignore the keys that steps do not inherit, and new values in `config`, which can only come from an edit."""
     own = replace(after, for_each=before.for_each, retry=before.retry, window=before.window, after=before.after)
     return replace(own, config=after.config | before.config) != before
+
+
+def lacked_exact_context(job: Reapply) -> bool:
+    """Return whether a DAG may have been stored without `airflow.exact_context`."""
+    return not any(map(_EXACT_CONTEXT.search, job.asset_texts or ()))

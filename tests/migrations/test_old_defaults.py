@@ -48,7 +48,7 @@ def environment(bundle, instance, secrets=None):
         (SQL | {"secrets": ["A"]}, {"exact_environment"}),
         (SQL | {"state": {"last": 0}}, {"unsaved_state_fails"}),
         (SQL | {"state": {"last": 0}, "allow": ["unsaved_state"]}, set()),
-        (DAG, {"dags_follow_airflow", "frees_variable_names", "steps_inherit_task"}),
+        (DAG, {"airflow_context", "dags_follow_airflow", "frees_variable_names", "steps_inherit_task"}),
         (SQL | {"after": "orders"}, {"inherited_window", "serial_refreshes"}),
         (shell(), SHELL_CHANGES),
         (shell("#!/bin/sh\ntrue"), SHELL_CHANGES - {"strict_shell"}),

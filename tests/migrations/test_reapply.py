@@ -9,7 +9,8 @@ from agent.jobspec.file_entries import IMPLIED_PROJECT
 from agent.jobspec.job_blob import JobBlob
 from agent.migrations.old_defaults import changes_by
 from agent.migrations.reapply import Reapply
-from prime._contract import CALL, VALUES, call_text
+from agent.project.airflow.jobs import as_asset
+from prime._contract import CALL, DAG_ROLE, VALUES, call_text
 from tests.migrations.jobs import SQL, parsed, stored
 
 OF_ANY_CODE = {"background_work_fails", "left_files_hold"}
@@ -110,3 +111,12 @@ def test_a_query_is_named_only_if_it_may_export(texts, is_named):
 def test_a_script_among_the_assets_is_named_only_if_it_may_print_a_value(texts, is_named):
     found = named({"task": {"name": "shell"}}, assets=["script.sh"], asset_texts=texts)
     assert ("values_as_written" in found) == is_named
+
+
+@pytest.mark.parametrize(
+    ("texts", "is_named"),
+    [(['{"dag_id":"a"}'], True), (None, True), (["{}", as_asset({"exact_context": True}).decode()], False)],
+)
+def test_airflow_s_context_is_named_for_a_dag_that_did_not_have_it(texts, is_named):
+    dag = {"steps": {"load": {"task": "airflow", "config": {DAG_ROLE: "task load"}}}}
+    assert ("airflow_context" in named(dag, asset_texts=texts)) == is_named
