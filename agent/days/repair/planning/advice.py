@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from agent.days.repair.planning.plan import Exclusion, LeftOut, PlannedTick, RepairPlan
 from agent.days.repair.planning.planning import Planning
 from agent.days.repair.selection.cursors import needs_first_load
-from agent.jobspec.data_windows import data_of
+from agent.jobspec.data_windows import DataWindows, data_of
 from agent.lineage.job_keys import relative_name
 from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
@@ -89,4 +89,16 @@ def _wider_backfill(planning: Planning, reader: PlannedTick, upstream: Tick) -> 
     last = max(days.last, needed.last, of_reader.last)
     if (first, last) == (days.first, days.last):  # the backfill has these days already
         return f"see `prime problems --job {upstream.path}`"
+    if _is_rolling(windows.get(reader.key), reader.tick_ms):  # more days would bring in more such ticks, without end
+        last = max(last, days.last + (of_reader.last - of_reader.first))
+        return f"first run `prime backfill {upstream.path} --from {first} --to {last}`"
     return f"use --from {first} --to {last}"
+
+
+def _is_rolling(windows: DataWindows | None, tick_ms: int) -> bool:
+    """Return whether a tick shares some of its days with the next one, as in a nightly sum of seven days."""
+    next_ms = windows.timeline.next_ms(tick_ms) if windows else None
+    if next_ms is None:
+        return False
+    own, following = data_of(windows, tick_ms), data_of(windows, next_ms)
+    return own is not None and following is not None and own.first < following.first <= own.last
