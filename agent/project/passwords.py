@@ -6,15 +6,18 @@ that may be a placeholder does not count. No result contains the password itself
 
 from __future__ import annotations
 
+import ast
 import codecs
 import hashlib
 import json
 import posixpath
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from functools import cache
 from typing import Final, NamedTuple
 
 from agent.util.encoding import searchable
+from agent.util.python_parser import parse_python
 from agent.util.text import listed
 
 EXEMPTION: Final = "not a secret"  # in a comment on the same line
@@ -69,6 +72,7 @@ _EXAMPLE: Final = re.compile(
 )
 _PLAIN_WORDS: Final = re.compile(r"[A-Z]?[a-z_.-]*[0-9]*|.{1,7}")  # `postgres`, `minio123`, `neo4j`
 _OF_DEVELOPMENT: Final = re.compile(r"(?i)p[a@]ss|secret|insecure|admin|local|test|demo|example|change|\bdev")
+_NAMES_ITSELF: Final = re.compile(r"(?i)secret|password|example")  # `a%20secret`, `abc_ThIsIsAsEcReT`
 
 
 class Finding(NamedTuple):
@@ -87,14 +91,20 @@ def find_passwords(file: str, content: bytes) -> list[Finding]:
     """Return the lines of a file that seem to have a password."""
     patterns = _patterns_for(file)
     text = _searched_text(file, content)
-    key_lines = set(_key_lines(text))
-    return _find(file, text, lambda line: _has_password(line, patterns) or _has_real_default(line), key_lines)
+    docstring_lines = cache(lambda: _docstring_lines(text) if file.endswith(".py") else set())  # parsing is slow
+
+    def is_suspicious(number: int, line: str) -> bool:
+        values = list(_values(line, patterns))
+        is_example = values and all(map(_NAMES_ITSELF.search, values)) and number in docstring_lines()
+        return bool(values and not is_example) or _has_real_default(line)
+
+    return _find(file, text, is_suspicious, set(_key_lines(text)))
 
 
 def default_places(file: str, content: bytes) -> list[str]:
     """Return the lines where a password has a default that passes the check, because it looks like one for laptops."""
     text = _searched_text(file, content)
-    findings = _find(file, text, lambda line: any(map(_is_for_development, _values(line, _AS_DEFAULT))))
+    findings = _find(file, text, lambda _number, line: any(map(_is_for_development, _values(line, _AS_DEFAULT))))
     return [finding.place for finding in findings]
 
 
@@ -107,6 +117,17 @@ def _key_lines(text: str) -> Iterator[int]:
         yield number
 
 
+def _docstring_lines(code: str) -> set[int]:
+    """Return the numbers of the lines in Python's docstrings, or none if the code does not parse."""
+    try:
+        module = parse_python(code)
+    except SyntaxError, ValueError, RecursionError, MemoryError:
+        return set()
+    owners = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+    docstrings = (node.body[0] for node in ast.walk(module) if isinstance(node, owners) and ast.get_docstring(node))
+    return {number for node in docstrings for number in range(node.lineno, (node.end_lineno or 0) + 1)}
+
+
 def _searched_text(file: str, content: bytes) -> str:
     """Return a file's text, or "" if such files are not searched."""
     is_installed = "dbt_packages" in file.split("/")  # such packages have profiles for their own tests
@@ -116,14 +137,16 @@ def _searched_text(file: str, content: bytes) -> str:
     return "" if is_binary else searchable(content).decode("utf-8-sig", errors="replace")
 
 
-def _find(file: str, text: str, is_suspicious: Callable[[str], bool], key_lines: Container[int] = ()) -> list[Finding]:
+def _find(
+    file: str, text: str, is_suspicious: Callable[[int, str], bool], key_lines: Container[int] = ()
+) -> list[Finding]:
     """Return the suspicious lines, and those at which a private key's body starts, unless they are exempt."""
     findings = []
     for number, line in enumerate(text.split("\n"), start=1):
         lowered = line.lower()
         if EXEMPTION in lowered:
             continue
-        if number in key_lines or (_CLUE.search(lowered) and is_suspicious(line)):
+        if number in key_lines or (_CLUE.search(lowered) and is_suspicious(number, line)):
             digest = hashlib.sha256(line.strip().encode()).hexdigest()[:DIGEST_LENGTH]
             findings.append(Finding(f"{file}:{number}", f"{file}#{digest}"))
     return findings
@@ -131,7 +154,7 @@ def _find(file: str, text: str, is_suspicious: Callable[[str], bool], key_lines:
 
 def has_password_in_url(text: str) -> bool:
     """Return whether a text has a URL of any scheme with a password."""
-    return _has_password(text, [_IN_URL])
+    return any(_values(text, [_IN_URL]))
 
 
 def about_passwords(findings: Sequence[Finding], project_file: str) -> str:
@@ -156,10 +179,6 @@ def _patterns_for(file: str) -> list[re.Pattern[str]]:
     if posixpath.basename(file) == PROFILES:
         patterns += _IN_PROFILES
     return patterns
-
-
-def _has_password(text: str, patterns: Iterable[re.Pattern[str]]) -> bool:
-    return any(_values(text, patterns))
 
 
 def _has_real_default(line: str) -> bool:

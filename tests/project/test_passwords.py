@@ -62,6 +62,22 @@ def test_a_token_counts_if_it_looks_generated(file: str, line: str, is_found: bo
     assert bool(password_places(file, line.encode())) == is_found
 
 
+@pytest.mark.parametrize(
+    ("code", "places"),
+    [
+        ('def login():\n    """Log in.\n\n    client_secret = "abc_ThIsIsAsEcReT"\n    """', []),
+        ('class URL:\n    """\n    https://jo:a%20secret@host/\\d\n    """', []),
+        ('"""Usage:\nload.py --password xK9fQ2mz\n"""', ["a.py:2"]),
+        ('"""Usage:\nftp://a:a-secret@host ftp://b:sesame@host\n"""', ["a.py:2"]),
+        ('"""Loads."""\npassword = "TopSecret7"', ["a.py:2"]),
+        ('CONFIG = """\npassword = "TopSecret7"\n"""', ["a.py:2"]),
+        ('"""\npassword = "TopSecret7"\n"""\nprint "no Python 3"', ["a.py:2"]),
+    ],
+)
+def test_a_value_in_a_docstring_is_an_example_only_if_it_says_so(code: str, places: list[str]) -> None:
+    assert password_places("a.py", code.encode()) == places
+
+
 def test_a_file_in_utf16_is_searched() -> None:
     text = "six\r\n--index-url https://etl:sesame@index/simple\r\n"
     assert password_places("requirements.txt", text.encode("utf-16")) == ["requirements.txt:2"]
