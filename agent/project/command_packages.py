@@ -87,6 +87,7 @@ def _archive(folder: str, packages: Packages, files: Iterable[Packed]) -> Packed
     for archive in (*files, *packages.local.values()):
         contents |= Unpacker.of(archive.data).files(lambda _path: True)
         executable |= {name for name, member in archive.listing.files.items() if member.executable}
+    contents |= {name: text.encode() for name, text in packages.edited.items()}
     placed = {f"{folder}/{name}": content for name, content in contents.items()}
     data, listing = pack(placed, {f"{folder}/{name}" for name in executable})
     return Packed(hashlib.sha256(data).hexdigest(), data, listing)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from posixpath import basename, dirname, join, normpath
 from typing import Any, Final
@@ -18,6 +18,7 @@ from typing import Any, Final
 from agent.jobspec.package_assets import PINS_ASSET, PIPENV, POETRY
 from agent.project.children import ChildFailed
 from agent.project.local_packages import MANIFEST, local_packages, parent_workspace
+from agent.project.manifest_edits import with_static_version, without_required_uv
 from agent.project.sent_files import Packed, Packer
 from agent.util.encoding import NotUtf8, utf8_text
 
@@ -52,6 +53,7 @@ class Packages:
         notes: further warnings.
         python: the config PYTHON for the import.
         is_inherited: jobs get these packages from a this.yaml, so only the import needs them from here.
+        edited: what a shell command gets in place of some of `texts`.
     """
 
     requirements: str = ""
@@ -61,6 +63,7 @@ class Packages:
     notes: Sequence[str] = ()
     python: str = ""
     is_inherited: bool = False
+    edited: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def are_assets(self) -> bool:
@@ -162,9 +165,14 @@ class PackageFinder:
         if "dependencies" in dynamic:
             hint = "name the requirements file that lists them"
             raise ChildFailed(f"{manifest} has dynamic dependencies", hint=hint)
-        if "version" in dynamic and lock not in texts:  # uv would build the project, whose sources are not uploaded
-            raise ChildFailed(f"{manifest} has a dynamic version and no lock file", hint="run `uv lock`")
-        return self._of_uv("", document, manifest, texts)
+        installable = texts[manifest]
+        if "version" in dynamic and lock not in texts:
+            installable = with_static_version(installable)
+            if installable == texts[manifest]:
+                raise ChildFailed(f"{manifest} has a dynamic version and no lock file", hint="run `uv lock`")
+        installable = without_required_uv(installable)
+        edited = {manifest: installable} if installable != texts[manifest] else {}
+        return replace(self._of_uv("", document, manifest, texts), edited=edited)
 
     def _of_file(self, file: str, path: str, python: str) -> Packages:
         """Return the packages in a requirements file, or in a lock file of Pipenv or Poetry."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tomllib
 
 import pytest
 
@@ -62,6 +63,19 @@ def test_exactly_the_files_that_the_installation_reads_are_uploaded(tmp_path, pa
     assert {tmp_path / name for name in needed} <= watched
 
 
+@pytest.mark.parametrize(
+    ("lock", "version"), [({}, {"version": "9999"}), ({"uv.lock": ""}, {"dynamic": ["version", "readme"]})]
+)
+def test_the_uploaded_manifest_needs_neither_a_build_nor_one_release_of_uv(tmp_path, lock, version):
+    text = PYPROJECT.replace('version = "1"', 'dynamic = [\n  "version",  # from Git\n  "readme",\n]')
+    text += '[tool.ruff]\nrequired-version = "1"\n[tool.uv]\nrequired-version = "==0.1"\npackage = false\n'
+    (files,) = uploaded(project(tmp_path, ["pyproject.toml"], {"pyproject.toml": text, **lock}))
+    assert tomllib.loads(files["pyproject.toml"].decode()) == {
+        "project": {"name": "etl", "dependencies": ["tiny"], **version},
+        "tool": {"ruff": {"required-version": "1"}, "uv": {"package": False}},
+    }
+
+
 def test_each_lock_file_has_its_own_pins(tmp_path):
     files = {"a/Pipfile.lock": pipfile_lock("1.0"), "b/Pipfile.lock": pipfile_lock("2.0")}
     job = project(tmp_path, [*files, "a/Pipfile.lock"], files)
@@ -89,7 +103,11 @@ def test_a_missing_file_is_watched_so_that_creating_it_is_noticed(tmp_path):
         ("pyproject.toml", {"pyproject.toml": "[tool.black]\n"}, "[project]"),
         ("pyproject.toml", {"pyproject.toml": PYPROJECT, "poetry.lock": ""}, "name poetry.lock"),
         ("pyproject.toml", {"pyproject.toml": '[project]\ndynamic = ["dependencies"]\n'}, "dynamic"),
-        ("pyproject.toml", {"pyproject.toml": '[project]\ndynamic = ["version"]\n'}, "uv lock"),
+        (
+            "pyproject.toml",
+            {"pyproject.toml": '[project]\ndynamic = ["version", "optional-dependencies"]\n'},
+            "uv lock",
+        ),
         ("pyproject.toml", {"pyproject.toml": "project = 1\n[tool.uv.workspace]\n"}, "[project]"),
         (
             "etl/pyproject.toml",
