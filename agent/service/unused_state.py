@@ -6,9 +6,11 @@ from typing import Final
 
 import msgspec
 
+from agent.errors import Refusal
 from agent.jobspec import state
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.watchers import EPOCH
+from agent.runtable.indexes import families
 from agent.runtable.rows.state_rows import NO_STATE
 from agent.runtable.table import Table
 from agent.runtable.ticks.triggered import trigger_of, watched_by, watcher_of
@@ -30,6 +32,25 @@ def of_change(table: Table, project: str, old: JobSpec, new: JobSpec) -> list[Un
     if watcher := watcher_of(table.rows, project, new.name):
         found += _of_keys(table, project, watcher, _watched(old), _watched(new))
     return found
+
+
+def refuse_renamed_keys(table: Table, project: str, old: JobSpec, new: JobSpec) -> None:
+    """Raise Refusal if a job replaces a key that has advanced with a new one, which would start from the beginning."""
+    before, after = old.state or {}, new.state or {}
+    if before.keys() <= after.keys():
+        return
+    for name in families.expanded(table.rows, project, [new.name]):
+        stored = _stored(table, project, name)
+        added = {key: first for key, first in after.items() if key not in before and key not in stored}
+        advanced = {key: stored[key] for key, first in before.items() if stored.get(key, first) != first}
+        lost = {key: value for key, value in advanced.items() if key not in after and value not in added.values()}
+        if added and lost:
+            text = f"{name} would drop its stored state {_shown(lost)}, and start again from {_shown(added)}"
+            hint = (
+                "to continue from there, use the stored value as the new key's initial value; "
+                "to start again, leave the old key in `state` for this apply, and remove it in the next"
+            )
+            raise Refusal("state_renamed", text, 409, hint=hint)
 
 
 def _watched(job: JobSpec) -> state.State:

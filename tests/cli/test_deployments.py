@@ -282,6 +282,31 @@ def test_a_rollback_does_not_delete_a_cursor(ask, folder):
     assert '"last": 7' in ask("job", "state", "cursor").out
 
 
+@pytest.mark.parametrize(
+    ("versions", "value"), [([{"cursor": 7}], 7), ([{"last": 0, "cursor": 0}, {"cursor": 0}], 0)], ids=["go on", "anew"]
+)
+def test_a_renamed_key_does_not_restart_a_cursor(ask, folder, versions, value):
+    write(folder, load={"state": {"last": 0}})
+    deploy(ask)
+    ok(ask, "job", "state", "load", "--set", '{"last": 7}', "--reason", "loaded")
+    write(folder, load={"state": {"cursor": 0}})
+    assert "would reject" in ask("job", "plan").err
+    refused = ask("job", "apply")
+    assert (refused.code, "state_renamed" in refused.err) == (REFUSED, True)
+    for state in versions:
+        write(folder, load={"state": state})
+        deploy(ask)
+    assert ok(ask, "job", "state", "load")["value"] == {"cursor": value}
+    ok(ask, "job", "state", "load", "--set", '{"cursor": 9}', "--reason", "loaded")
+    ok(ask, "job", "rollback", "--yes")
+
+
+def test_the_keys_that_a_job_lists_are_shown_under_its_name(ask, folder):
+    write(folder, load={"partitions": ["eu", "us"], **LATER})
+    deploy(ask)
+    assert [one["key"] for one in ok(ask, "partition", "list", "load")["keys"]] == ["eu", "us"]
+
+
 def test_a_rollback_is_repeated_if_its_outcome_is_unknown(ask, folder, monkeypatch):
     write(folder, load={})
     deploy(ask)

@@ -171,7 +171,11 @@ def list_partitions(client: api.Client, name: str | None, namespace: str | None,
     """List the project's sets, or the keys in SET with their first and last days."""
     project = project_name(project)
     if name is not None:
-        formatting.output(client.get(_Set(client, project, namespace, name).url, consistent=True), _show_keys)
+        found = client.get(_Set(client, project, namespace, name).url, consistent=True)
+        if not found["keys"]:  # it may be a job that lists its own keys
+            listing = (one for one in applied_families(client, project) if one["set"] is None and one["name"] == name)
+            found["keys"] = [key for one in listing for key in one["keys"]]
+        formatting.output(found, _show_keys)
         return
     sets = client.get(("projects", project, "partitions"), consistent=True)["sets"]
     sets = [one for one in sets if namespace in (None, one["namespace"])]

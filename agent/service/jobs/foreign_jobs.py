@@ -24,8 +24,9 @@ from agent.util.pacing import in_slices
 from agent.util.text import listed
 
 _HINT: Final = (
-    "all repositories share a project's settings, so keep them in this project file, or move each variable to the "
-    "namespace that reads it; if those jobs are obsolete, delete them first"
+    "if those jobs are obsolete, delete them with `prime job apply --prune` or `prime job delete JOB`; otherwise keep "
+    "the settings in this project file, because all repositories share them, or move each variable to the namespace "
+    "that reads it"
 )
 
 

@@ -300,6 +300,11 @@ class Apply:
                 planning, project, own_jobs(planning, project, changes, checked.blobs), self._reach
             )
         await refuse_newer_keys(self._context, planning.settings(project), checked.blobs.values())
+        is_development = changes.is_recorded is False
+        if not (changes.undoes or is_development):
+            stateful = [name for name, blob in checked.blobs.items() if blob.job.state]
+            async for name, old in in_slices((await planning.blobs_by_name(project, stateful)).items()):
+                unused_state.refuse_renamed_keys(self._table, project, old.job, checked.blobs[name].job)
         return checked
 
     async def _deletions(self, changes: Changes, checked: CheckedJobs) -> list[Deletion]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import Final
 
 from agent.file_store.backends import Place
 from agent.file_store.manifest import Kind
@@ -16,11 +15,9 @@ from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from prime._left_files import named
 
-_COPY: Final = "copy them with `prime files get` and `put`, delete the originals with `prime files rm`, and apply again"
 
-
-async def move_problem(store: FileStore, project: str, name: str, applied: Job) -> Problem | None:
-    """Return why an applied job must stay in its namespace, or None. Raises BlobError, SecretError."""
+async def move_problem(store: FileStore, project: str, name: str, applied: Job, namespace: str) -> Problem | None:
+    """Return why an applied job cannot move to a namespace, or None. Raises BlobError, SecretError."""
     place = Place(project, applied.namespace, name)
     if store.backend.version(place).manifests.held:
         message = f"the job has held changes in the namespace {applied.namespace}"
@@ -28,7 +25,7 @@ async def move_problem(store: FileStore, project: str, name: str, applied: Job) 
         return Problem("", 1, 1, "", message, hint=hint)
     if applied.keep and any(covers(applied.keep, path) for path in (await store.read(place)).kept):
         message = f"the job's kept files belong to the namespace {applied.namespace}, so it would start without them"
-        return Problem("", 1, 1, KEY, message, hint=_COPY)
+        return Problem("", 1, 1, KEY, message, hint=_how_to_move(applied.namespace, namespace))
     return None
 
 
@@ -54,9 +51,18 @@ async def recreation_problem(
         files = await _files(store, Place(project, namespace))
         if left := [path for path in files if covers(empty, path) and not covers(in_use, path)]:
             message = f"the job would start empty, although the namespace {namespace} still has {named(left)}"
-            hint = f"to continue from those files, {_COPY}; to start empty, only delete them"
+            steps = _how_to_move(namespace, place.namespace)
+            hint = f"to continue from those files, {steps}; to start empty, only delete them"
             return Problem("", 1, 1, KEY, message, hint=hint)
     return None
+
+
+def _how_to_move(old: str, new: str) -> str:
+    return (
+        f"download them with `prime files get PATH --namespace {old}`, upload them with `prime files put PATH "
+        f"--namespace {new}`, delete the originals with `prime files rm PATH --namespace {old}`, list PATH in "
+        ".primeignore, and apply again"
+    )
 
 
 async def _files(store: FileStore, place: Place) -> list[str]:

@@ -68,10 +68,11 @@ class LinkedJobs:
         applied = families.definitions(table.rows, project) if has_triggers else {}
         others = {name: _links(table, project, name, row) for name, row in applied.items()}
         found = await asyncio.to_thread(errors_between, jobs, others, is_complete=not table.is_test(project))
+        store = self._catalog.file_store
         for name, namespace in namespaces.items():
             row = self._catalog.defined(project, name)
             moves = row is not None and row.namespace != namespace and (project, name) in jobs.checked
-            if row and moves and (problem := await move_problem(self._catalog.file_store, project, name, row)):
+            if row and moves and (problem := await move_problem(store, project, name, row, namespace)):
                 found.append(Finding(name, problem))
         for job in (blob.job for blob in blobs if not self._catalog.defined(project, blob.job.name)):
             place = Place(project, namespaces[job.name])

@@ -12,6 +12,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
+from agent.service import unused_state
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -32,10 +33,13 @@ async def foreseen_rejections(
 ) -> list[Problem]:
     """Check planned jobs against the applied ones and the cluster. The arguments are as in `LinkedJobs.errors`."""
     problems = await LinkedJobs(catalog, project).errors(blobs, namespaces, deleted, readable)
+    stateful = await catalog.blobs_by_name(project, [blob.job.name for blob in blobs if blob.job.state])
     async for blob in in_slices(blobs):
         name = blob.job.name
         try:
             refuse_other_namespace(catalog.table, project, namespaces[name], [name])
+            if name in stateful:
+                unused_state.refuse_renamed_keys(catalog.table, project, stateful[name].job, blob.job)
             await refuse_newer_keys(
                 context, catalog.settings(project), [msgspec.structs.replace(blob, assets={})]
             )  # a plan stores no assets
