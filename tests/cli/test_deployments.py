@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -280,6 +281,9 @@ def test_a_rollback_does_not_delete_a_cursor(ask, folder):
     refused = ask("job", "rollback", "--yes")
     assert (refused.code, "prime job delete cursor" in refused.err) == (REFUSED, True)
     assert '"last": 7' in ask("job", "state", "cursor").out
+    for command in re.findall(r"`prime ([^`]+)`", refused.err):
+        assert ask(*command.split(), *["--yes"] * ("rollback" in command)).code == 0
+    assert ("prime job rollback 1" in refused.err, states(ask)) == (True, {})
 
 
 @pytest.mark.parametrize(

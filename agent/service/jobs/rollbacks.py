@@ -156,8 +156,8 @@ class Rollbacks:
             members = families.expanded(table.rows, project, [name])
             if any(unused_state.of_deletion(table, project, member) for member in members):
                 hint = (
-                    f"apply corrected files that still contain {name}; "
-                    f"or, if it may start over, run `prime job delete {name}` and roll back again"
+                    f"apply corrected files that still contain {name}; or, if it may start over, "
+                    f"run `prime job delete {name}`, and then `prime job rollback {target.stamp.number}`"
                 )
                 raise _impossible(target, f"that would delete {name} with its state or held changes", hint)
 
