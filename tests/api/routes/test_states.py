@@ -334,17 +334,16 @@ async def test_plan_and_apply_name_stored_state_that_goes_out_of_use(tmp_path: P
 @in_loop
 async def test_an_old_failure_stays_closed_when_a_function_begins_to_need_each_batch(tmp_path: Path) -> None:
     def store(**behavior: Any) -> dict[str, Any]:
-        function = reader("store", "poll", retry={"count": 0}, **behavior) | {"version": 3}
+        # With the default `overlap`, tick 2 is skipped if tick 3 is ready before its turn, and then closes nothing.
+        function = reader("store", "poll", retry={"count": 0}, max_active_runs=1, **behavior) | {"version": 3}
         function["task"]["config"][VALUES] = "{}"
         del function["task"]["window"]
         return function
 
     async with warehouse(tmp_path) as house:
         house.down = {"store 1", "store 3"}
-        await house.begin(job("poll", days=3), store(), ticks=6)
-        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
-        open_before, stale_before = await house.wrong()  # one is stale if the ticks of `poll` ended out of order
+        in_order = {"catch_up": True, "max_active_runs": 1}
+        await settle(house, job("poll", days=3, behavior=in_order), store(), ticks=6)
+        assert await house.wrong() == (1, 0)
         await house.apply(poll(schedule=job("poll", days=3)["schedule"]), store(needs_ticks="all"))
-        open_after, stale_after = await house.wrong()
-        assert (open_before, open_after) == (1, 1)
-        assert stale_after <= stale_before
+        assert await house.wrong() == (1, 0)
