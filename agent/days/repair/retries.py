@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec import structs
 
@@ -338,14 +338,16 @@ class Retries:
     ) -> tuple[RunRequest, tuple[str, ...]]:
         """Return the request with the params, config and window of the ended run's request, and notes.
 
-        The values of the new request win. Assets that the earlier request had replaced are not taken over, and a note
-        says so.
+        The values of the new request win. Assets that the earlier request had replaced are not taken over, nor params
+        that the job no longer has, and a note says so. Nobody watches a run that starts later, so it needs its params.
         """
         is_first_scheduled_run = run.origin is Origin.SCHEDULE and not run.repeats  # it has replaced no other run
         if is_first_scheduled_run:  # no request has given it values
             return request, ()
         bundle = await self._queries.bundle(run)
-        params = {**_chosen_params(bundle, job), **request.params}
+        chosen = _chosen_params(bundle)
+        kept = {name: as_given(bundle.job.params[name], value) for name, value in chosen.items() if name in job.params}
+        params = {**kept, **request.params}
         if is_rejecting(bundle.job) and EVENT not in params:
             cure = f"dismiss it with `prime problems dismiss --run {run.id} --reason TEXT`"
             raise Refusal("nothing_to_retry", f"the event of run {run.id} had no usable body; {cure}", 409)
@@ -353,12 +355,18 @@ class Retries:
         if was_watched and EVENT not in job.params:  # the new run would close the failure without its event
             cure = "retry it without --latest, or restore the job's trigger"
             raise Refusal("nothing_to_retry", f"{job.name} no longer accepts the event of run {run.id}; {cure}", 409)
+        notes = []
+        if removed := sorted(chosen.keys() - kept.keys()):
+            text = f"{job.name} no longer has these params of run {run.id}: {listed(removed)}"
+            if run.start_at_ms is not None:
+                hint = f"request a new run with `prime job run {job.name}`, or restore the params"
+                raise Refusal("invalid", text, 422, hint=hint)
+            notes.append(text)
         config = {**bundle.overrides, **request.config}
         request = replace(request, params=params, config=config, interval=bundle.interval)
-        if not bundle.own_assets:  # the earlier request had replaced no asset
-            return request, ()
-        own = ", ".join(bundle.own_assets)
-        return request, (f"run {run.id} overrode {own}; the new run uses the deployed version",)
+        if own := ", ".join(bundle.own_assets):
+            notes.append(f"run {run.id} overrode {own}; the new run uses the deployed version")
+        return request, tuple(notes)
 
     async def _retry_later(self, later: Sequence[str], caller: Caller) -> str:
         """Retry later runs that could not start because of the ended run, each with the spec that it had.
@@ -378,15 +386,10 @@ class Retries:
         return later_note(later)
 
 
-def _chosen_params(bundle: Bundle, applied: JobSpec) -> dict[str, object]:
-    """Return the params of an earlier run that differed from their defaults, as far as the applied job has them."""
+def _chosen_params(bundle: Bundle) -> dict[str, Any]:
+    """Return the params of an earlier run that differed from their defaults."""
     usual = defaults(bundle.job.params)
-    chosen: dict[str, object] = {}
-    for name, value in bundle.params.items():
-        is_default = name in usual and usual[name] == value
-        if name in applied.params and not is_default:
-            chosen[name] = as_given(bundle.job.params[name], value)
-    return chosen
+    return {name: value for name, value in bundle.params.items() if (name, value) not in usual.items()}
 
 
 def _stays_in_replay(retry: _Retry) -> bool:

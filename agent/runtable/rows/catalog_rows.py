@@ -96,7 +96,7 @@ class Job(FrozenRow, frozen=True):
         keep: that of its spec, to find the other jobs that save a path.
         source: hash of the blob with its files, for a rollback; "" = they are unknown.
         deployment: the one that stored this version; None = it was not recorded.
-        former_names: each with the time until which it had it, for lists of runs. Even a job without ticks has them.
+        former_names: each with the time until which it had it, for its earlier runs. Even a job without ticks has them.
         has_entries: entries of its `cron` set params, so its runs differ, and no job waits for it.
     """
 

@@ -12,7 +12,7 @@ from agent.errors import Refusal
 from agent.lineage.job_keys import has_entries
 from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
-from agent.runtable.handlers.renames import with_present_names
+from agent.runtable.handlers.renames import may_have_old_names, with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.audit import BY_TASK, Action, closing_actions
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run, RunState
@@ -85,7 +85,7 @@ def _refuse_two_of_a_tick(runs: Sequence[Run]) -> None:
 
 def as_named_now(context: Context, run: Run) -> Run:
     """Return a run with the present names of its job and of those that it waits for. The history keeps the old ones."""
-    copy = unpack_run(pack_run(run)) if run.final and context.replica.table.renamed else None
+    copy = unpack_run(pack_run(run)) if run.final and may_have_old_names(context.replica.table, run) else None
     return run if copy is None else with_present_names(context.replica.table, copy)
 
 
@@ -153,7 +153,7 @@ async def refuse_unfinished(context: Context, run: Run) -> None:
     """Raise Refusal("run_not_final") for a run that has not ended."""
     if not run.final:
         text = f"run {run.id} has not finished: {run.state}; cancel it first, or wait"
-        if has_entries(context.replica.table, (run.project, run.job)):  # no repair runs it
+        if run.waits_for_time or has_entries(context.replica.table, (run.project, run.job)):  # no repair runs it
             raise Refusal("run_not_final", text, 409)
         if run.only_waits and run.origin in TICK_ORIGINS:
             key = f"{run.project}/{run.job}"

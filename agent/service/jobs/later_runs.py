@@ -51,6 +51,8 @@ def notes(runs: Sequence[Run], cancelled: Collection[str]) -> Iterator[str]:
     if ended := [run for run in runs if run.id in cancelled and not run.begun]:
         text = f"cancelled the runs that would have started later with the undone version: {_listed(ended)}"
         yield f"{text}; to request one again, use {_RETRY}"
+    if removed := [run for run in runs if run.cancelled_by is not None and run.id not in cancelled]:
+        yield f"cancelled the runs that would have started later: {_listed(removed)}"
     if waiting := [run for run in runs if run.cancelled_by is None and run.id not in cancelled]:
         text = f"runs that start later keep their code and variables: {_listed(waiting)}"
         yield f"{text}; to update one, cancel it and use {_RETRY}"

@@ -141,7 +141,9 @@ class Rollbacks:
             present = "" if row is None else row.spec
             if row is not None and name in blobs:
                 present = content_of(row.namespace, blobs[name])
-            if job_names.meant(self._catalog.table, f"{project}/{name}") != f"{project}/{name}":
+            table, key = self._catalog.table, f"{project}/{name}"
+            new_name = row is None and job_names.renamed_to(table, project, job.namespace, name, target.stamp.at_ms)
+            if new_name or job_names.meant(table, key) != key:
                 raise _impossible(target, f"job {name} has been renamed since")
             if present not in (job.before, job.after):
                 raise _impossible(target, f"job {name} has changed again", _LATER_FIRST)

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.days.problems.event_names import event_name
 from agent.migrations.blobs import load_bundle
 from agent.runtable import levels
 from agent.runtable.rows.notification_rows import EventKind
@@ -149,6 +150,65 @@ async def test_a_rollback_cancels_it_if_it_has_the_undone_version(tmp_path: Path
 
 
 @in_loop
+async def test_an_apply_that_removes_its_key_says_that_it_is_cancelled(tmp_path: Path) -> None:
+    keys = "schedule: {interval: '0 3 1 1 *', start_date: 2024-01-01}\npartitions: "
+    async with prime(tmp_path) as agent:
+        await apply(agent, keys + "[eu, us]")
+        eu, us = [(await agent.submit(f"hello.{key}", {"start_at": "+1h"}))["id"] for key in ("eu", "us")]
+        done = await agent.ok("POST", JOBS, {"specs": [spec(keys + "[eu]")], "prune_partitions": True})
+        assert (await agent.ended(us))["state"] == "cancelled"
+        (kept,), (cancelled,) = ([note for note in done["notes"] if run_id in note] for run_id in (eu, us))
+        assert "keep their code" in kept
+        assert (cancelled.startswith("cancelled"), "keep their code" in cancelled) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("start_at", "dry_run", "status"), [("+1h", True, 422), ("+1h", False, 200), (None, True, 200)]
+)
+@in_loop
+async def test_latest_does_not_silently_drop_a_requested_param(
+    tmp_path: Path, start_at: str | None, dry_run: bool, status: int
+) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "params: {dry_run: {type: boolean, default: false}}", MOCK_DURATION_MS="gate")
+        run_id = (await agent.submit(sent={"start_at": start_at, "params": {"dry_run": dry_run}}))["id"]
+        await agent.ok("POST", f"/api/v1/runs/{run_id}/cancel", {})
+        await agent.ended(run_id)
+        await apply(agent)
+        got, answer = await agent.call("POST", f"/api/v1/runs/{run_id}/retry", {"latest": True})
+        assert (got, "dry_run" in str(answer.get("notes") or answer.get("detail"))) == (status, dry_run)
+
+
+@pytest.mark.parametrize("latest", [False, True])
+@pytest.mark.parametrize("start_at", [None, "+0s"])
+@in_loop
+async def test_a_retry_takes_its_turn_after_a_rename_of_a_job_without_a_schedule(
+    tmp_path: Path, start_at: str | None, latest: bool
+) -> None:
+    north = {"params": {"school": "north"}}
+    async with prime(tmp_path) as agent:
+        await apply(agent, PER_SCHOOL, MOCK_DURATION_MS="gate")
+        first, old = [(await agent.submit(sent=north | {"start_at": at}))["id"] for at in (None, start_at)]
+        await agent.ok("POST", f"/api/v1/runs/{old}/cancel", {})
+        await agent.ended(old)
+        await agent.ok("POST", "/api/v1/projects/p/jobs/hello/rename", {"name": "renamed"})
+        run = (await agent.ok("POST", f"/api/v1/runs/{old}/retry", {"latest": latest}))["run"]
+        assert (run["job"], agent.replica.run(run["id"]).held) == ("renamed", True)
+        await agent.ok("POST", f"/api/v1/runs/{first}/cancel", {})
+        await agent.running(run["id"])
+
+
+@in_loop
+async def test_a_rollback_says_that_a_job_without_a_schedule_has_been_renamed(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        await apply(agent, NEW="1")
+        await agent.ok("POST", "/api/v1/projects/p/jobs/hello/rename", {"name": "renamed"})
+        status, problem = await agent.call("POST", f"{DEPLOYMENTS}/rollback", {})
+        assert (status, "renamed" in problem["detail"]) == (409, True)
+
+
+@in_loop
 async def test_its_failure_is_a_problem_until_a_retry_succeeds_and_it_is_replaced_only_once(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
 
@@ -166,6 +226,7 @@ async def test_its_failure_is_a_problem_until_a_retry_succeeds_and_it_is_replace
         assert await failures() == [first]
         second = await retried(first)
         assert await failures() == [second]
+        assert event_name(await agent.service.queries.run(second)) == f"in place of run {first}"
         await apply(agent)
         await retried(second)
         assert await failures() == []
@@ -206,6 +267,8 @@ async def test_retrying_it_early_waits_again(tmp_path: Path, latest: bool) -> No
         await apply(agent)
         start = ahead(hours=1)
         run_id = (await agent.submit(sent={"start_at": start}))["id"]
+        status, problem = await agent.call("POST", f"/api/v1/runs/{run_id}/retry", {"latest": latest})
+        assert (status, "repair" in problem["detail"]) == (409, False)
         await agent.ok("POST", f"/api/v1/runs/{run_id}/cancel", {})
         await agent.ended(run_id)
         run = (await agent.ok("POST", f"/api/v1/runs/{run_id}/retry", {"latest": latest}))["run"]

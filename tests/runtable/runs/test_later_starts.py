@@ -8,17 +8,19 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.handlers.deployments import jobs_hash, settings_hash
 from agent.runtable.rows.audit import By
+from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployed
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import OnAgentLost, OnePer, Origin, Overlap, Reason, RunState
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
+from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 from agent.runtable.runs.later_starts import present_runs
 from agent.runtable.table import Table
 from agent.runtable.views.explain_gates import explain_gates
 from agent.util.stamps import Stamp
 from agent.util.timestamps import timestamp
 from tests.runtable.builders import HOUR_MS, START_MS, mentions, task
-from tests.runtable.scheduling import Scheduling
+from tests.runtable.scheduling import SPEC, Scheduling
 
 AT_MS = START_MS + 100 * HOUR_MS  # after the timeouts of the queue and of the run
 BY = By("anna", "a1")
@@ -186,6 +188,22 @@ def test_a_retry_needs_its_job_unless_it_has_started_before(driver: Scheduling) 
     driver.go("bq2bq", Reason.EXIT_CODE, "started")
     assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "j", BY)).ok
     assert (driver.retry("r1").code, driver.retry("started").code) == ("run_withdrawn", "ok")
+
+
+@pytest.mark.parametrize(
+    ("namespace", "renamed_in_ms", "jobs"),
+    [("n", 0, ["new"]), ("n", -1, []), ("other", 0, [])],  # the last two had that name for another job
+)
+def test_a_retry_follows_a_job_without_a_schedule_through_a_rename(
+    driver: Scheduling, namespace: str, renamed_in_ms: int, jobs: list[str]
+) -> None:
+    row, terms = Job(namespace, SPEC, "me", "", "", "bq2bq", driver.now_ms), ScheduleTerms(Timetable(""))
+    assert driver.say(c.PutScheduledJobs(driver.now_ms, "p", {"old": row}, {}, {"old": terms})).ok
+    cancelled(driver, job="old")
+    row = replace(row, former_names=(("old", driver.now_ms + renamed_in_ms),))
+    assert driver.say(c.RenameJob(driver.now_ms, "p", "old", "new", row, JobResources(), terms)).ok
+    assert driver.retry("r1").code == ("ok" if jobs else "run_withdrawn")
+    assert [run.job for run in driver.table.rows.runs.values()] == jobs
 
 
 def test_it_stays_replaced_when_the_table_forgets_it_before_its_time(driver: Scheduling) -> None:
