@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,7 +15,7 @@ from agent.client.client import Client, Refused
 from agent.runtable import levels
 from tests.cli.project import prime
 from tests.cli.server import Answer, Request, serving
-from tests.e2e.agents import AgentProcess
+from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.cluster import Cluster, Member
 from tests.framework.waiting import until
 from tests.releases.installations import EARLIER, Installation, unpack_earlier
@@ -146,6 +147,27 @@ def test_the_previous_release_gets_inline_jobs_but_no_keyword_that_it_would_igno
             (root / "this.yaml").write_text(keyword)
             answer = prime("--host", agent.url, "job", "apply", folder=root)
             assert (answer.code, "this.yaml:1" in answer.err) == (4, True), answer.err
+
+
+@pytest.mark.system
+@pytest.mark.e2e
+def test_a_job_does_not_get_new_defaults_unasked_through_the_previous_release(tmp_path: Path) -> None:
+    root = write_project(tmp_path)
+    (root / "prime.yaml").write_text("edition: 2027\nproject: p\njobs:\n  each: {run: echo, for_each: [4.0]}\n")
+    route = ("projects", "p", "jobs", "each")
+    with agent_of("5bb61477", tmp_path) as agent:
+        apply = ("--host", agent.url, "job", "apply")
+        subprocess.run([*agent.prefix, *PROGRAM, *apply], cwd=root, check=True)
+        stored = agent.client().get(route)["yaml"]  # its item is 4
+        answer = prime(*apply, folder=root)
+        assert (answer.code, "--accept-defaults" in answer.err) == (4, True), answer.err
+        assert agent.client().get(route)["yaml"] == stored
+
+        assert prime(*apply, "--accept-defaults", folder=root).code == 0
+        assert agent.client().get(route)["yaml"] != stored
+        with (root / "prime.yaml").open("a") as file:
+            file.write("  added: {run: echo}\n")
+        assert prime(*apply, "--force", folder=root).code == 0
 
 
 @pytest.mark.system

@@ -440,7 +440,7 @@ def apply(
     from agent.cli.project import apply as applying
     from agent.cli.project.job_selection import read_jobs
     from agent.cli.project.new_defaults import has_old_jobs, stop_for_defaults
-    from agent.cli.project.older_agent import refuse_ignored_keywords
+    from agent.cli.project.older_agent import refuse_ignored_keywords, refuse_unreviewed
     from agent.cli.project.plan import confirm_deletions, job_plans, told
     from agent.cli.project.project_settings import applied_settings
 
@@ -455,8 +455,10 @@ def apply(
     refuse_ignored_keywords(client, selection.jobs)
     before = applied_settings(client, folder, consistent=True)
     new_settings = applying.settings_body(before, folder, selection.own, switch=switches())
-    if not accept_defaults and has_old_jobs(client, selection):
-        stop_for_defaults(job_plans(client, selection, before))
+    if not accept_defaults and before is not None and has_old_jobs(client, selection):
+        plans = job_plans(client, selection, before)
+        refuse_unreviewed(client, plans)
+        stop_for_defaults(plans)
     removed = RemovedJobs(client, selection, where, leave)
     pruned = confirm_deletions(client, selection, removed, yes=yes) if prune else {}
     if objection := removed.objection(pruned):

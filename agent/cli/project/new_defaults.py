@@ -19,19 +19,19 @@ JOBS_NAMED_MAX: Final = 20  # for each default
 
 
 def has_old_jobs(client: api.Client, selection: Selection) -> bool:
-    """Return whether the apply replaces a job that an earlier release stored."""
-    old: list[str] = []
+    """Return whether the apply may replace a job that an earlier release stored."""
     with suppress_refused(HTTPStatus.NOT_FOUND):  # the project is new, or the agent runs 0.30.0
         url: Final = ("projects", selection.folder.valid_project.name, "new-defaults")
         old = client.get(url, consistent=True)["jobs"]
-    return bool(old) and not set(old).isdisjoint(map(selection.name_of, selection.changed))
+        return bool(old) and not set(old).isdisjoint(map(selection.name_of, selection.changed))
+    return client.has_older_agent()
 
 
 def stop_for_defaults(plans: Iterable[api.PlannedJobView]) -> None:
     """Print the new defaults in these plans, and exit if there are any."""
     defaults: dict[str, api.NewDefaultView] = {}
     for plan in sorted(plans, key=lambda plan: plan["name"]):
-        for default in plan["new_defaults"]:
+        for default in plan.get("new_defaults", ()):  # 0.30.0 sends none
             defaults.setdefault(default["name"], {**default, "jobs": []})["jobs"].append(plan["name"])
     if not defaults:
         return

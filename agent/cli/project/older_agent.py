@@ -36,6 +36,22 @@ def refuse_ignored_keywords(client: api.Client, jobs: Iterable[FolderJob]) -> No
                 fail(message, REFUSED, hint="finish the upgrade first, or write the key that this keyword stands for")
 
 
+def refuse_unreviewed(client: api.Client, plans: Iterable[api.PlannedJobView]) -> None:
+    """Exit if the agent is older than this release, and one of its stored jobs would change.
+
+    The CLI fills in some new defaults itself, such as an inherited window. That agent cannot tell them from edits.
+    """
+    changed = sorted(plan["name"] for plan in plans if plan["effect"] == "changed")
+    if changed and client.has_older_agent():
+        fail(
+            "nothing was applied, because this agent is older than 0.31.0, and cannot check whether this CLI gives "
+            f"new defaults to {listed(changed)}",
+            REFUSED,
+            hint="use the 0.30.0 CLI until the upgrade is finished, or review `prime job plan` and pass "
+            "--accept-defaults",
+        )
+
+
 def apply_in_parts(
     client: api.Client, project: str, batches: Sequence[tuple[str, Sequence[FolderJob]]], body: api.DeploymentBody
 ) -> api.DeployedView:
