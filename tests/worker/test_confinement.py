@@ -24,7 +24,7 @@ from executors.given import RESULT, GivenExecutor
 from executors.mock import MockExecutor
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 from tests.api.tokens import TOKENS, bearer
-from tests.worker.fixtures import attempts, kill, run_task, shown, start
+from tests.worker.fixtures import GATE, attempts, kill, run_task, shown, start
 
 PODS = KubernetesPolicy("pay", service_accounts=("etl",), pod_templates=("big",))
 
@@ -92,15 +92,14 @@ async def test_a_script_is_not_among_the_arguments_which_every_user_can_read(tmp
 async def test_an_attempt_has_at_most_the_memory_of_the_present_policy(
     tmp_path: Path, resource: dict[str, Any], limit: int, requested: int | None
 ) -> None:
-    spec = job_yaml() + f"metadata: {json.dumps({'resource': resource})}\n"
+    spec = job_yaml(MOCK_DURATION_MS=GATE) + f"metadata: {json.dumps({'resource': resource})}\n"
     async with prime(tmp_path) as agent:
         await kill(agent)
         await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [{"path": "j", "yaml": spec}]})
         run = await agent.submit()
         await put_policy(agent, "", max_memory="200M")
         start(agent, MockExecutor(agent.engine))
-        await first_end(agent, run)
-        (found,) = (one.spec for one in agent.engine.attempts.values())
+        found = agent.engine.attempts[await agent.running(run["id"])].spec
         assert found.resources.memory_bytes == limit * 10**6
         assert found.requests.memory_bytes == (requested and requested * 10**6)
 
