@@ -16,6 +16,7 @@ REWRITTEN_TICKS: Final = 27  # a run without a tick makes the readers of its win
 OLD_MARKS: Final = 27  # marking a build's old tick as successful does not count as a rebuild
 DEPLOYMENTS: Final = 27  # `Deploy`, and the rows that only it writes
 RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key
+RESTARTED_WATCHERS: Final = 27  # a watcher with an earlier release's programs stops, and gets a new run
 MESSAGE_IDS: Final = 27  # a webhook's key can come from the headers of Shopify and SNS
 WHOLE_PROJECTS: Final = 27  # archives with empty folders, and assets that replace a project's files
 IMPORTED_TIMES: Final = 27  # `ImportRun.reported_ms`

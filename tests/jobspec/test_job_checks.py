@@ -138,7 +138,7 @@ def test_a_dag_can_start_disabled_without_a_schedule() -> None:
 def test_what_has_no_effect_without_a_schedule_is_a_warning() -> None:
     text = EXECUTORS.partition("hooks:")[0] + "behavior: {disable_after: 3, start_within: 1h, starts_disabled: true}\n"
     schedule = "schedule: {after: another-job}\n"
-    keys = ["behavior.disable_after", "behavior.start_within", "behavior.starts_disabled"]
+    keys = ["behavior.disable_after", "behavior.starts_disabled"]  # `start_within` also limits a run that starts later
     for more, wanted in ((schedule, []), ("", keys)):
         parsed = parse_job(text + more, "job.yaml")
         assert parsed.job is not None

@@ -278,7 +278,7 @@ class Watchers:
         if name in self._catalog.plugin_rows(own.project) or name not in shipped():
             return False
         rows = self._context.replica.table.rows
-        if rows.level < levels.NEWEST or own.plugins[name].programs == shipped()[name].programs:
+        if rows.level < levels.RESTARTED_WATCHERS or own.plugins[name].programs == shipped()[name].programs:
             return False
         return len({agent.version for agent in rows.agents.values()}) == 1
 
