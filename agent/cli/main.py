@@ -17,7 +17,7 @@ from agent import __version__
 from agent.cli.lazy import LazyGroup, words_of
 from agent.cli.systems import WORDS, explained
 from agent.cli.terminal.hints import hinted
-from agent.cli.terminal.streams import ending, guarded
+from agent.cli.terminal.streams import INTERRUPTED, ending, guarded
 from agent.util.collector import SURVIVORS_MAX
 from agent.util.wording import wording_scope
 
@@ -210,7 +210,12 @@ def main(name: str = "prime") -> None:
     atexit.register(gc.freeze)  # else the exit searches all modules for cycles, which takes a sixth of a command
     if LONG_LIVED.isdisjoint(words_of(sys.argv[1:])[:1]):
         gc.set_threshold(SURVIVORS_MAX)  # imports create many objects and hardly any garbage
-    cli(prog_name=name)
+    try:
+        cli(prog_name=name)
+    except SystemExit as end:
+        if end.code == INTERRUPTED:  # Ctrl-C can leave an object half built, so that its finalizer fails
+            sys.unraisablehook = lambda _error: None
+        raise
 
 
 def optimus() -> None:

@@ -168,6 +168,26 @@ def test_whoever_interrupts_a_command_finds_that_it_was_interrupted() -> None:
     assert (asking.returncode, err.strip()) == (130, "")
 
 
+INTERRUPTING = """
+import http.client
+from agent.cli.main import main
+
+def interrupted(self, *args, **kwargs):
+    raise KeyboardInterrupt
+
+http.client.HTTPResponse.__init__ = interrupted
+main()
+"""
+
+
+def test_an_interrupt_during_a_constructor_prints_no_traceback_from_its_finalizer() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        command = [sys.executable, "-c", INTERRUPTING, "--host", url, "run", "list"]
+        done = subprocess.run(command, stderr=subprocess.PIPE, text=True, check=False)
+    assert (done.returncode, done.stderr.strip()) == (130, "")
+
+
 # -- every command -----------------------------------------------------------------------------------------------------
 
 # Commands that show texts of others. Ids are put in for {run} and the like.
