@@ -65,7 +65,7 @@ def _started_runs(catalog: Catalog, project: str) -> list[Run]:
 
 
 async def _held(catalog: Catalog, place: Place, added: Sequence[str], deleted: Collection[str]) -> Problem | None:
-    """Return an error if the last version of one of some paths is held with a job that the apply deletes."""
+    """Return an error if the apply deletes a job that has held changes to any of the added paths."""
     store = catalog.file_store
     for name in store.backend.held_jobs(place):
         held = (await store.read(place._replace(job=name))).held if name in deleted else None

@@ -134,7 +134,7 @@ async def changes_in(
         return []
     project, table = scope.project, catalog.table
     asset_texts = None
-    with suppress(BlobError):  # the apply brings it back
+    with suppress(BlobError):  # a missing blob must not block the apply that uploads it again
         asset_texts = [(await context.load(digest)).decode(errors="replace") for digest in applied.assets.values()]
     with suppress(BlobError):  # the same goes for the job that it runs after
         planned = await catalog.with_ticks(project, planned)
