@@ -272,6 +272,7 @@ def test_a_failed_run_is_repeated_with_the_mended_job_or_marked_by_hand(applied:
     assert applied("run", "wait", new).code == 0
     assert f"in place of run {failed}" in applied("run", "show", new).out
     assert "run_replaced" in applied("run", "retry", failed, "--latest").err
+    assert "run_replaced" in applied("run", "mark", failed, "success", "--reason", "done by hand").err
     again = applied("run", "retry", new, "--all", "--latest", "--config", "SCRIPT=exit 4", "-o", "json")
     changed = again.json()["run"]["id"]
     assert applied("run", "wait", changed).code == 1

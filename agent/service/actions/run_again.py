@@ -179,7 +179,7 @@ async def refuse_unchangeable(context: Context, run: Run) -> None:
         text = f"run {newest} has replaced run {run.id}, whose spec may be outdated; use the newer run"
         raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for what is still missing", 409)
     if run.origin not in TICK_ORIGINS and _is_replaced(context, run):
-        text = f"`--latest` has replaced run {run.id}, so its work would be done twice"
+        text = f"`--latest` has replaced run {run.id}, so it can no longer be retried, cleared or marked"
         hint = f"use the newer run, which `prime run list --job {run.job}` shows"
         raise Refusal("run_replaced", text, 409, hint=hint)
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)

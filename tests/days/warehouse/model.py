@@ -74,7 +74,7 @@ class Load:
 
     Attributes:
         began: when its task first started.
-        window: the data that its task was given.
+        window: the data that its task was given, or that an operator has vouched for.
         listed: the values that its hook has found last.
         loaded: the values that are written, since a user last asked for all of them again.
         complete: all of its data is written.

@@ -288,6 +288,8 @@ class Users:
         state = "failed" if run["state"] == "success" or self._chance(0.2) else "success"
         instance = self._rng.choice([None, *(name for name in names if name in (TASK, COMMAND))])
         body = {"state": state, "instance": instance if run["state"] in ACTIVE else None, "assume_stopped": True}
+        if load.began == NEVER and (window := (await self._api("showRun", run=run["id"]))["window"]):
+            load.window = ms_of(window["start"]), ms_of(window["end"])  # no task has reported it
         if not await self._ask(load, "markInstance", {**body, **WHY}, run=run["id"]):
             return
         if run["state"] == "success":

@@ -87,12 +87,12 @@ def test_each_capability_does_what_the_example_says(three: Cluster, tmp_path: Pa
     right = job.read_text()
     job.write_text(right.replace("SCRIPT: echo", "SCRIPT: exit 1; echo"))
     team.ask("job", "apply")
-    broken = team.ask("job", "run", "report", "--wait", code=1)["run"]
+    other, broken = (team.ask("job", "run", "report", "--wait", code=1)["run"] for _ in range(2))
     job.write_text(right)
     team.ask("job", "apply")
     team.ask("run", "retry", broken["id"], "--latest")
     assert team.run_of("report")["repeats"] == broken["id"]
-    assert team.ask("run", "mark", broken["id"], "success", "--reason", "done by hand")["run"]["state"] == "success"
+    assert team.ask("run", "mark", other["id"], "success", "--reason", "done by hand")["run"]["state"] == "success"
 
     shutil.rmtree(job.parent)
     team.ask("job", "apply", "--prune", "--yes")
