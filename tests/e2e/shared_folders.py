@@ -24,6 +24,7 @@ name: export
 owner: tests
 workdir: shared
 files: [scripts, rows.csv]
+allow: [edited_files]
 volumes: ["archive:/archive"]
 steps:
   fetch: {{task: container, config: {{IMAGE: "{IMAGE}", COMMAND: sh scripts/fetch.sh}}}}
