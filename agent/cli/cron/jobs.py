@@ -74,9 +74,9 @@ class Conversion:
 
     @property
     def fingerprint(self) -> str:
-        """Four hex digits that depend on what the jobs run and when, but not on the values of their secrets."""
+        """Eight hex digits that depend on what the jobs run and when, but not on the values of their secrets."""
         content = [(job.schedule.expression, job.script, job.settings) for job in self.jobs]
-        return hashlib.sha256(repr(content).encode()).hexdigest()[:4]
+        return hashlib.sha256(repr(content).encode()).hexdigest()[:8]
 
 
 def convert(entries: Iterable[Entry], owner: Owner, cron: Cron, *, has_channel: bool = False) -> Conversion:
