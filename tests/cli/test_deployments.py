@@ -334,9 +334,9 @@ def test_a_second_repository_cannot_break_the_jobs_of_the_first(ask, folder):
     reader = {"run": "echo {{ .proj.table }}", "pool": "warehouse"}
     write(folder, {"table": "orders", "unused": "x"}, config=pool, load=reader)
     deploy(ask)
-    for table, config in (("refunds", pool), ("orders", {}), (None, pool)):
+    for table, config, used in (("refunds", pool, "table"), ("orders", {}, "warehouse"), (None, pool, "table")):
         second(table, config)
-        assert "outside its files: load" in ask("job", "plan").err
+        assert f"outside its files: load (load uses {used})" in ask("job", "plan").err
         assert [ask(kind, "apply").code for kind in ("job", "project")] == [REFUSED, REFUSED]
     second("orders", pool)
     assert deploy(ask) == 2

@@ -5,21 +5,22 @@ A project file replaces the project's settings as a whole, although it may defin
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from functools import cache
 from itertools import chain
 from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.files.pools import of_step, pool_of
+from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.watchers import SUFFIX
 from agent.runtable.indexes import families
-from agent.runtable.rows.catalog_rows import Project
+from agent.runtable.rows.catalog_rows import Job, Project
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.changes import Changes
-from agent.service.jobs.code.changes import variables_in
+from agent.service.jobs.code.changes import CodeChanges, variables_in
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
@@ -62,20 +63,37 @@ async def refuse_foreign_users(planning: Catalog, project: str, own: Collection[
         after = variables_in(new, namespace)
         return after if is_first else {key: value for key, value in code.variables(namespace).items() if key in after}
 
-    users = set()
+    users = {}
     async for name, blob in in_slices((await planning.blobs_by_name(project, foreign)).items()):
         row = applied[name]
-        if loses_pool(blob.job, old, new) or await code.reads_changed(row, blob, remaining(row.namespace)):
-            users.add(name.removesuffix(SUFFIX))
+        if lost_pools(blob.job, old, new) or await code.reads_changed(row, blob, remaining(row.namespace)):
+            users[name.removesuffix(SUFFIX)] = row, blob
     if users:
+        first = min(users)
+        row, blob = users[first]
+        used = lost_pools(blob.job, old, new) + await _changed_variables(code, row, blob, remaining(row.namespace))
         verb = "changes or removes" if is_first else "removes"
-        text = f"this apply {verb} a variable or pool that is used by jobs outside its files: {listed(sorted(users))}"
+        jobs = f"{listed(sorted(users))} ({first} uses {listed(used)})"
+        text = f"this apply {verb} a variable or pool that is used by jobs outside its files: {jobs}"
         raise Refusal("setting_in_use", text, 409, hint=_HINT)
 
 
-def loses_pool(job: JobSpec, old: Project, new: Project) -> bool:
-    """Return whether a job would wait for a pool that new settings remove."""
-    return any(pool in old.slots and pool not in new.slots for pool in _pools(job, new))
+async def _changed_variables(code: CodeChanges, row: Job, blob: JobBlob, after: Mapping[str, str]) -> list[str]:
+    """Return the variables that a job reads and that differ in `after`. Each also exists in upper case."""
+    before = code.variables(row.namespace)
+    names = {name.upper(): name for name, _value in sorted(before.items() ^ after.items())}
+    found = []
+    for upper, name in names.items():
+        others = {key: value for key, value in before.items() if key.upper() != upper}
+        changed = {key: value for key, value in after.items() if key.upper() == upper}
+        if await code.reads_changed(row, blob, others | changed):
+            found.append(name)
+    return found
+
+
+def lost_pools(job: JobSpec, old: Project, new: Project) -> list[str]:
+    """Return the pools that a job would wait for, and that new settings remove."""
+    return sorted({pool for pool in _pools(job, new) if pool in old.slots and pool not in new.slots})
 
 
 def _pools(job: JobSpec, settings: Project) -> Iterator[str]:

@@ -23,7 +23,7 @@ from agent.service.auth.rights import Rights
 from agent.service.context import Accepted, retry_on
 from agent.service.jobs.changes import Changes, Settings
 from agent.service.jobs.environments import environment_of
-from agent.service.jobs.foreign_jobs import loses_pool
+from agent.service.jobs.foreign_jobs import lost_pools
 from agent.service.jobs.job_applier import Apply, JobApplier
 from agent.service.jobs.skipped_jobs import readers_of_changes
 from agent.service.jobs.undo import (
@@ -184,7 +184,7 @@ class Rollbacks:
             old, new = self._catalog.settings(project), planning.settings(project)
             users.update(await readers_of_changes(planning, project, [*later]))
             for name, blob in (await planning.blobs_by_name(project, later)).items():
-                if loses_pool(blob.job, old, new) or any(one in plugins for one in plugins_named(blob.job).values()):
+                if lost_pools(blob.job, old, new) or any(one in plugins for one in plugins_named(blob.job).values()):
                     users.add(name)
         if users:
             why = f"jobs that were deployed later use its variables, pools, plugins or jobs: {listed(sorted(users))}"
