@@ -109,7 +109,7 @@ class Shop:
         variables = {"PRIME_PYTHON_CACHE": str(self._dbt.folder / "listings")}
         done = await asyncio.to_thread(prime, *words, folder=self.root / "project", env=variables)
         print(f"$ {line}\n{done.out}{done.err}")  # noqa: T201  pytest shows it after a failure
-        assert code in (None, done.code)
+        assert code in (None, done.code), f"`{line}` exits with {done.code}"
         return done
 
     async def apply(self, command: str = "apply", code: int | None = 0) -> Answer:

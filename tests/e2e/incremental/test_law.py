@@ -27,11 +27,10 @@ async def failed_load(shop: Shop) -> None:
     await shop.typed("repair --older --yes --wait", code=None)  # it may leave out the readers of a model
 
 
-async def reload(shop: Shop) -> None:
+async def reload(shop: Shop, code: int = 1) -> None:
+    """Load a day again. The backfill leaves out the reports and exits with 1, unless the models refresh themselves."""
     shop.sold[2] = 3
-    await shop.typed(
-        "backfill --from 2026-03-02 --to 2026-03-02 --again --older --yes --wait", code=1
-    )  # no report runs
+    await shop.typed("backfill --from 2026-03-02 --to 2026-03-02 --again --older --yes --wait", code)
 
 
 async def older_backfill(shop: Shop) -> None:
@@ -134,7 +133,7 @@ async def test_with_refresh_loads_in_order_cause_nothing_and_a_late_one_mends_it
         await shop.night()
         await shop.night()
         assert (shop.extras, await shop.named()) == ([], set())
-        await reload(shop)
+        await reload(shop, code=0)
         shop.build_oracle()
         assert shop.wrong() == await shop.named() == {"protected"}
         table = (await shop.typed("table show shop.appended -o json")).json()
