@@ -117,9 +117,8 @@ class FileEvents:
         self._watcher.note = self._note([*opened.values()], len(unseen) - len(settled), has_matches=has_matches)
         self._watcher.waiting = len(unseen)
         arrived = {version: file for version, file in unseen.items() if version not in copies}
-        self._replaced.compare(
-            self._warnings.loaded, (file for file in arrived.values() if _is_utf8(file.path)), began_s
-        )
+        successors = [file for file in arrived.values() if _is_utf8(file.path)]
+        self._replaced.compare(self._warnings.loaded, files.values(), successors, began_s)
         self._warnings.compare(files, arrived)
         self._warnings.publish()
         self._notes.update(

@@ -51,6 +51,11 @@ class File(NamedTuple):
         """The time of its content."""
         return self.unchanged_since_s if self.generation else self.modified_s
 
+    @property
+    def content_id(self) -> tuple[int, str | float]:
+        """What it keeps when it is moved: its size, with its checksum in an object store and its time elsewhere."""
+        return self.size, self.checksum or self.modified_s
+
     def event_key(self, version: bytes) -> str:
         """Return the key of this version's event. It begins with the file's name, for people who read the log."""
         return f"{self.path.rpartition('/')[2][-80:]}@{version.hex()}"

@@ -48,16 +48,16 @@ class FileWarnings:
 
     def compare(self, files: Mapping[bytes, File], new: Mapping[bytes, File]) -> None:
         """Warn about the files that have changed or moved since the previous listing. new: those without a run."""
-        contents = {file.path: _content_id(file) for file in new.values()}
+        contents = {file.path: file.content_id for file in new.values()}
         unlisted = (file for version, file in self.loaded.values() if version not in files)
-        gone = {_content_id(file): file.path for file in unlisted if contents.get(file.path) != _content_id(file)}
+        gone = {file.content_id: file.path for file in unlisted if contents.get(file.path) != file.content_id}
         now_s = self._now_s()
         stalls = {stall.grown.path: stall for stall in self._stalls.compare(files, new.values(), now_s)}
         for file in new.values():
             if file.path in stalls:
                 self._report_stall(stalls[file.path])
-            if file.size and _content_id(file) in gone:
-                self._report_move(gone[_content_id(file)], file)
+            if file.size and file.content_id in gone:
+                self._report_move(gone[file.content_id], file)
         for version, file in self._departures.compare(files, new.values(), now_s).items():
             self._report_departure(version, file)
         self.loaded = {file.path: (version, file) for version, file in files.items() if version not in new}
@@ -114,11 +114,6 @@ def run_of_event(watcher: Watcher, key: str) -> Json | None:
     """Return the run of an event that was submitted before. None: it has none."""
     run: Json = watcher.outside.request("watch/run", {"epoch": watcher.epoch, "key": key})
     return run if run["run"] else None
-
-
-def _content_id(file: File) -> tuple[int, str | float]:
-    """Return what a file keeps when it is moved: its checksum in an object store, and its time elsewhere."""
-    return file.size, file.checksum or file.modified_s
 
 
 def shown(path: str) -> str:

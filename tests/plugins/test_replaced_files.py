@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from prime._file_listing import File
 from tests.plugins.inboxes import Inbox
 
 PATH = "s3://drop/a.csv"
@@ -55,3 +56,32 @@ def test_a_delivery_that_takes_the_name_of_an_archived_file_replaces_nothing() -
     inbox.check()
     inbox.put(PATH, "b")
     assert (inbox.check(), inbox.shelf.replaced) == ([PATH], [])
+
+
+@pytest.mark.parametrize(
+    ("path", "is_replaced"),
+    [("s3://drop/archive/a.csv", True), ("s3://drop/archive/2026/a.csv", True), ("s3://drop/archive/b.csv", False)],
+)
+def test_a_resend_that_was_archived_between_two_listings_is_reported(path: str, is_replaced: bool) -> None:
+    inbox = loaded()
+    inbox.files.clear()
+    inbox.put(path, "b")
+    assert (inbox.check(), bool(inbox.shelf.replaced)) == ([path], is_replaced)
+
+
+def test_a_waiting_file_with_the_same_name_in_a_subfolder_replaces_nothing() -> None:
+    inbox = Inbox(settle_s=60)
+    inbox.put(PATH)
+    assert (inbox.check(), inbox.check(60)) == ([], [PATH])
+    inbox.put("s3://drop/acme/a.csv", "b")
+    inbox.check(5)
+    del inbox.files[PATH]
+    assert (inbox.check(60), inbox.shelf.replaced) == (["s3://drop/acme/a.csv"], [])
+
+
+def test_an_empty_file_that_was_archived_replaces_nothing() -> None:
+    inbox = Inbox()
+    for path in (PATH, "s3://drop/archive/a.csv"):
+        inbox.files = {path: File(path, 0, inbox.now_s, "a", inbox.now_s, checksum="empty")}
+        assert inbox.check() == [path]
+    assert inbox.shelf.replaced == []

@@ -22,7 +22,7 @@ def test_p2_each_event_gets_one_run_and_a_starved_watcher_is_reported(seed: int)
     assert outcome.record.runs
 
 
-@pytest.mark.parametrize("seed", effort(short=(*range(10), 32), long=range(500)))
+@pytest.mark.parametrize("seed", effort(short=(*range(10), 32, 452), long=range(500)))
 def test_the_delivered_rows_are_loaded_once(seed: int) -> None:
     outcome = row_play.outcome_of(seed)
     assert not outcome.check, "\n".join((*outcome.transcript, outcome.failure))

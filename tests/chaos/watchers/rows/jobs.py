@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 from collections.abc import Callable
+from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
@@ -89,7 +90,7 @@ class Loads(Workload):
             commit = partial(self._rebuild, self._all_rows())
         elif (event := json.loads(environment["EVENT"]))["path"] in self._inbox.files:
             rows = [*self._inbox.files[event["path"]].rows]
-            commit = partial(self._load, run_id, event["path"], rows, self._inbox.now_s(), _is_same_agent(engine))
+            commit = partial(self._load, run_id, event["path"], rows, self._checked_s(event), _is_same_agent(engine))
         else:
             self.without_file.add(run_id)
             engine.host.later(0.2, engine.exit, work, 1)
@@ -97,6 +98,12 @@ class Loads(Workload):
         self._note(f"run {run_id[:8]} starts: {commit.func.__name__}{commit.args[:3]}")
         can_fail = environment["WORK"] != FOLLOWER
         engine.host.later(self._rng.choice(_TAKES_S), self._finish, engine, work, commit, can_fail)
+
+    def _checked_s(self, event: dict[str, Any]) -> float:
+        """Return since when a change matters to a task that starts. A listed archive gives each version a run."""
+        if self._plan.lists_archived_objects:
+            return datetime.fromisoformat(event["modified"]).timestamp() + 1  # the event's time is rounded
+        return self._inbox.now_s()
 
     def _finish(self, engine: WatchEngine, work: Work, commit: Commit, can_fail: bool) -> None:
         if work.outcome is not None:
@@ -119,7 +126,7 @@ class Loads(Workload):
         self._ledger.table = {"all": rows}
 
     def _load(
-        self, run_id: str, path: str, rows: list[str], started_s: float, is_same_agent: Callable[[], bool]
+        self, run_id: str, path: str, rows: list[str], checked_s: float, is_same_agent: Callable[[], bool]
     ) -> None:
         if self._plan.job is Job.FOLLOWED:
             self._staged[run_id] = rows
@@ -127,7 +134,7 @@ class Loads(Workload):
         self._ledger.table[run_id if self._plan.job is Job.APPEND else path] = rows
         if self._plan.job is Job.ARCHIVE:
             name = name_in(path)
-            if changes := [at_s for at_s in self._ledger.changes[name] if at_s > started_s]:
+            if changes := [at_s for at_s in self._ledger.changes[name] if at_s > checked_s]:
                 self._ledger.archived.setdefault(name, []).append((changes[0], self._inbox.now_s()))
                 self._ledger.swept[name] = self._ledger.swept.get(name, True) and is_same_agent()
             folder = self._inbox.root if self._plan.archives_below else self._inbox.top

@@ -15,6 +15,7 @@ from prime._file_listing import File
 from prime._file_patterns import Pattern
 from prime._file_stalls import Stalls
 from prime._open_files import OpenFiles
+from prime._replaced_files import ReplacedFiles
 from prime._same_files import SameFiles
 from tests.chaos.mutants import Patch
 from tests.chaos.watchers import functions
@@ -66,6 +67,7 @@ _ANY_GROWTH: Final = (Stalls, "_continues", lambda _stalls, recent, file, _now_s
 _UNCHECKED_END: Final = (EventFiles, "end", _never_fails)
 
 MUTANTS: Final = {
+    "archived-resends-unnoticed": _mutant(WRONG_ROWS, 452, (ReplacedFiles, "_archived_from", lambda *_: "")),
     "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT),
     "runs-of-a-file-overlap": _mutant(WRONG_ROWS, 160, (Prepared, "_file", "")),
     "open-file-settles": _mutant(WRONG_ROWS, 1, (OpenFiles, "is_open", lambda *_arguments: False)),

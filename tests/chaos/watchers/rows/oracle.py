@@ -7,6 +7,7 @@ A delivery that arrives once and without a pause must be right, and must get no 
 
 from __future__ import annotations
 
+import math
 import re
 from dataclasses import dataclass, field
 from typing import Final
@@ -40,7 +41,7 @@ class Ledger:
         changes: the times at which each delivery's files changed.
         listings: the time of each listing, and whether it was a watcher's first since it started.
         swept: the deliveries that the job archived after a sender had changed them during the task, with whether the
-            task's agent had been running all that time.
+            task's agent had been running all that time. With a listed archive, each change since the event counts.
         archived: for each of those, the time of its first change during the task, and that of the move.
         warned, called_stalled: the deliveries that a warning has named, and those for which it has blamed `settle`.
         stopped: the deliveries with a run that prime has skipped or failed because of its file.
@@ -89,8 +90,9 @@ def _has_unseen_writer(plan: Plan, ledger: Ledger, delivery: Delivery) -> bool:
     is_remote = plan.place in (Place.NFS, Place.BUCKET)
     if plan.job is Job.ARCHIVE and delivery.name in ledger.swept:
         if plan.place is Place.BUCKET:
-            if any(_is_unlisted(ledger, *span) for span in ledger.archived[delivery.name]):
-                return True
+            for came_s, went_s in ledger.archived[delivery.name]:
+                if _is_unlisted(ledger, came_s, math.inf if plan.lists_archived_objects else went_s):
+                    return True
         elif is_remote or not ledger.swept[delivery.name]:
             return True
     if not delivery.stall_s or plan.place is Place.OWN:

@@ -106,6 +106,11 @@ class Plan:
         """Whether the files are objects."""
         return self.place is Place.BUCKET
 
+    @property
+    def lists_archived_objects(self) -> bool:
+        """Whether the watcher sees the objects that the job has archived."""
+        return self.in_bucket and self.archives_below and not self.excludes
+
 
 def plan_of(seed: int) -> Plan:
     """Draw a plan. Only the jobs that replace rows get resends, because no scheduler could save the others."""
