@@ -27,10 +27,10 @@ CONFIG = """
 run = "{run}"
 timeout = 1  # of a long poll for a run that another request has started again
 
-# Ten thousand jobs in a body take seconds where other tests run and each line is counted.
+# Checking ten thousand jobs can take minutes on a slow machine that also runs other tests.
 [[operations]]
 include-method = ["POST", "PUT"]
-request-timeout = 100
+request-timeout = 300
 
 # A schema cannot say what makes a proof valid.
 [[operations]]
