@@ -42,7 +42,8 @@ async def load_fails(project):
 async def load_is_retried(project):
     await load_fails(project)
     mend(project)
-    await project.api("retryRun", {}, run=await project.run_of("load", project.tick_of("load", NEW)))
+    body = {"older": project.jobs["load"].kind == "dag"}  # prime cannot know that its runs write only their own days
+    await project.api("retryRun", body, run=await project.run_of("load", project.tick_of("load", NEW)))
     await asyncio.sleep(300)
     return (NEW,)
 

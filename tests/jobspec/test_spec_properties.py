@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from msgspec import UNSET
 
 from agent.jobspec.errors import Problem, has_errors
+from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.job import JobSpec, dump_job, parse_job
 from agent.jobspec.files.params import DIGITS_MAX
@@ -296,7 +297,7 @@ params = st.one_of(
 
 @st.composite
 def jobs(draw: st.DrawFn) -> JobSpec:
-    return with_window_zone(draw(_jobs_without_zone()))
+    return with_implied_behavior(with_window_zone(draw(_jobs_without_zone())))
 
 
 @st.composite
