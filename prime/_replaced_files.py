@@ -48,7 +48,8 @@ class ReplacedFiles:
             elif (origin := self._archived_from(file, gone)) and loaded[origin][1].content_id != file.content_id:
                 version, old = loaded[origin]
                 self.pending[old.event_key(version)] = self._listed_s  # a copy has the time of the move
-        self._listed_s, self._keys, self._waiting = began_s, keys, {file.path for file in new}
+        self._listed_s, self._keys = began_s, keys
+        self._waiting = {file.path for file in new}
         unsettled = set(keys.values())
         self.pending = {key: at_s for key, at_s in self.pending.items() if self._report(key, at_s) or key in unsettled}
 
