@@ -180,3 +180,14 @@ class LaterRunsMachine(RuleBasedStateMachine):
 
 LaterRunsMachine.TestCase.settings = settings(max_examples=examples(450), stateful_step_count=25, deadline=None)
 TestLaterRuns = LaterRunsMachine.TestCase
+
+
+def test_a_run_that_missed_its_start_cannot_be_retried_after_a_rollback():
+    machine = LaterRunsMachine()
+    machine.found()
+    machine.pass_time(120)
+    machine.cancel_and_retry_latest(0)
+    assert machine.driver.finished[-1].run.reason is Reason.LATE
+    machine.roll_back()
+    machine.retry(0, is_forgotten=False)
+    assert not machine.driver.table.rows.runs

@@ -45,7 +45,7 @@ def is_withdrawn(table: Table, run: Run) -> bool:
 
     A retry must not bring it back: it would do what a deletion or a rollback has cancelled it for.
     """
-    if run.start_at_ms is None or run.begun:
+    if run.start_at_ms is None or (run.begun and run.reason is not Reason.LATE):
         return False
     if run.job not in table.rows.jobs.get(run.project, ()):
         return True
